@@ -76,6 +76,8 @@ class ImageInventory:
 def add_image(session: ApiSession, host_id: str, action: str, body: Json, pack: Callable[[IO[bytes]], None]) -> str:
     """Build or load an image on a host, print the host's output, and return the new image's reference.
 
+    The references of a build's `aliases` follow, separated by spaces.
+
     `action` is the host's API action, such as "buildimage", and `body` is its request, with the image's `name`. `pack`
     must write the archive to upload to the file that it is given. Raises CliError on failure.
     """

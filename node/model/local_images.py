@@ -24,6 +24,7 @@ NO_BUILDKIT = "the Dockerfile needs BuildKit, for which the host needs the progr
 MAX_KNOWN_LAYERS = 1000
 """Maximum number of layers that a host lists as present when it asks for an image."""
 MAX_NAME = 200
+MAX_ALIASES = 16
 MAX_BUILD_SECRETS = 64
 MAX_SECRETS_LINE = 2 * 1024 * 1024
 """Most bytes of the line with a build's secrets, which are in base64."""
@@ -51,6 +52,8 @@ class BuildOptions(
     extra_hosts: tuple[str, ...] = ()
     no_cache: bool = False
     pull: bool = False
+    aliases: tuple[str, ...] = ()
+    """Further names of the image, for services that are built from the same inputs."""
     needs_buildkit: bool = False
     """Whether to fail rather than use the classic builder."""
     has_secrets: bool = False

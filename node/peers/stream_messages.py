@@ -149,6 +149,11 @@ class AddImage(_Record, frozen=True, tag="add image"):
     maker: int = 0
     """The id of the stack whose key asks; 0 for other requesters."""
 
+    @property
+    def names(self) -> tuple[str, ...]:
+        """All names that the image gets."""
+        return self.name, *(self.build.aliases if self.build else ())
+
 
 class SendImage(_Record, frozen=True, tag="send image"):
     """Ask the serving host to stream back the archive of a local image. The requester must share its environment."""

@@ -21,7 +21,7 @@ from node.auth.access import confinement_of, effective_role
 from node.capabilities.images.plan import find_image_users
 from node.http.server.errors import ApiError
 from node.model import Confinement, Container, Environment, Host, Service
-from node.model.local_images import COPY, MAX_NAME, PREFIX, BuildOptions, is_image_name
+from node.model.local_images import COPY, MAX_ALIASES, MAX_NAME, PREFIX, BuildOptions, is_image_name
 from node.peers.stream_messages import AddImage, RemoveImage
 from node.ports import EngineError
 from node.runtime.slices import in_slices
@@ -53,6 +53,7 @@ LOCAL_IMAGES = (
     _input(
         "buildImageInput",
         {
+            "aliases": define("array[string]", CREATE, description=f"up to {MAX_ALIASES} further names of the image"),
             "args": define("map[string]", CREATE, is_private=True),
             "dockerfile": define("string", CREATE, description="the path of the Dockerfile in the build context"),
             "extraHosts": define("array[string]", CREATE),
@@ -150,12 +151,15 @@ def _why_name_reserved(index: Index, confinement: Confinement, environment_id: i
 
 
 def _ticket(call: Call, row: Host, name: str, build: BuildOptions | None) -> SocketAccess:
-    if not is_image_name(name):
-        raise ApiError("InvalidFormat", "a name has lower-case letters and digits, such as shop-web", field="name")
-    confinement = call.confinement
-    if confinement and (why := _why_name_reserved(call.index, confinement, row.environment_id, name)):
-        raise ApiError("Forbidden", why, field="name")
-    request = AddImage(name, build, maker=call.caller.stack_id or 0)
+    request, confinement = AddImage(name, build, maker=call.caller.stack_id or 0), call.confinement
+    if build and len(build.aliases) > MAX_ALIASES:
+        raise ApiError("InvalidFormat", f"an image has at most {MAX_ALIASES} aliases", field="aliases")
+    for each in request.names:
+        field = "name" if each == name else "aliases"
+        if not is_image_name(each):
+            raise ApiError("InvalidFormat", "a name has lower-case letters and digits, such as shop-web", field=field)
+        if confinement and (why := _why_name_reserved(call.index, confinement, row.environment_id, each)):
+            raise ApiError("Forbidden", why, field=field)
     claim = {"hostId": row.id, "request": msgspec.to_builtins(request)}
     return SocketAccess("imagesocket/", {IMAGE: claim}, longest="args", environment_id=row.environment_id)
 
@@ -191,7 +195,7 @@ def why_no_build(index: Index, claims: Mapping[str, Any], now_ms: int) -> str | 
         return None
     if request.build is not None and not request.build.is_confined:
         return "you have lost privileges on hosts since you asked for this build: ask again"
-    return _why_name_reserved(index, confinement, environment_id, request.name)
+    return next(filter(None, (_why_name_reserved(index, confinement, environment_id, n) for n in request.names)), None)
 
 
 LIST_IMAGES = Action("images", _STATES, output="imageList", answer=_of_environment, status=200)

@@ -252,15 +252,16 @@ class LocalImages:
 
     async def _obtain(self, image: LocalImage, source: Host, name_there: str) -> None:
         """Keep an image; load it from `source` first, unless this host has it in Docker or in a sound backup."""
+        # The source backs up its local images, so this backup can wait instead of slowing the start of containers.
+        protect_now = not is_local(name_there)
         # Services that are built from one folder have one image under several names.
         async with self._fetching.setdefault(f"download of {image.id}", trio.Lock()):
             with suppress(EngineError):
                 if (await self.store.find(image.id)).images:
-                    await self._store_image(image)
+                    await self._store_image(image, protect_now=protect_now)
                     return
             await self._download(image, source, name_there)
-        # The source backs up its local images, so this backup can wait instead of slowing the start of containers.
-        await self._store_image(image, protect_now=not is_local(name_there))
+        await self._store_image(image, protect_now=protect_now)
 
     async def _download(self, image: LocalImage, source: Host, name_there: str) -> None:
         """Load the layers of an image that this host lacks; if that fails, load the whole archive."""
@@ -323,7 +324,7 @@ class LocalImages:
         await self.store.remove(image)
 
     async def _add(self, request: AddImage, stream: StreamEnd) -> None:
-        """Build or load an image, and answer with its reference; stop when the client is gone."""
+        """Build or load an image, and answer with its references; stop when the client is gone."""
         if not self._adding.available_tokens:
             raise EngineError("unavailable", f"the host builds or loads {MAX_AT_ONCE} images already: try again later")
         host, is_sent = self._host(), trio.Event()
@@ -346,11 +347,14 @@ class LocalImages:
                 image_id = await self.store.build(request.build, logins, context, send_output, secrets)
             nursery.cancel_scope.cancel()
         own, origin = await self.store.find(), Origin(self.now_ms(), host.id, request.maker)
-        # An unchanged image keeps a reference without an architecture, or its services would be upgraded.
-        same = (each.architecture for each in own.images if (each.name, each.id) == (request.name, image_id))
-        image = LocalImage(name=request.name, id=image_id, origin=origin, architecture=next(same, own.architecture))
-        await self._store_image(image)
-        await stream.send(ExecOutput(BOTH, image.reference.encode()))
+        references = []
+        for name in request.names:
+            # An unchanged image keeps a reference without an architecture, or its services would be upgraded.
+            same = (each.architecture for each in own.images if (each.name, each.id) == (name, image_id))
+            image = LocalImage(name=name, id=image_id, origin=origin, architecture=next(same, own.architecture))
+            await self._store_image(image, protect_now=name == request.names[-1])
+            references.append(image.reference)
+        await stream.send(ExecOutput(BOTH, " ".join(references).encode()))
 
     def _host(self) -> Host:
         if (host := host_of_node(self.replica.state, self.me)) is None:

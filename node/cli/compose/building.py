@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
 from pathlib import Path
-from typing import IO, Literal
+from typing import IO, Literal, NamedTuple
 
 import msgspec
 
@@ -25,7 +25,7 @@ from node.compose.document import ComposeError
 from node.compose.plan import needed_by
 from node.compose.project import ComposeBuild, with_launches
 from node.model import LaunchConfig
-from node.model.local_images import PREFIX, architecture_of, local_reference
+from node.model.local_images import MAX_ALIASES, PREFIX, architecture_of, local_reference
 from node.state.rules.privileges import host_privileges
 from node.state.units import launches_of
 lazy from node.engine.build_context import DOCKERFILE, digest_context, pack_context
@@ -39,6 +39,14 @@ rebuild every time.
 _BUILDKIT_FLAGS = {"mount", "network", "security", "link", "chmod", "parents", "exclude", "checksum", "keep-git-dir"}
 _OWN_PLATFORMS = ("$BUILD", "${BUILD", "$TARGET", "${TARGET")
 _HEREDOC = re.compile(r"""<<-?["']?[A-Za-z_]""")
+
+
+class _DueBuild(NamedTuple):
+    image: str
+    """The image as the project's services name it."""
+    build: ComposeBuild
+    architecture: str | None
+    digest: str
 
 
 def resolve_built_images(
@@ -58,7 +66,7 @@ def resolve_built_images(
     With `deployment.input_digests`, which this updates, an image that the stack runs is not built again from the same
     inputs. After another stack's build the cache is empty, so the image would get a new id.
     """
-    project, built = deployment.project, {}
+    project, due = deployment.project, list[_DueBuild]()
     if not project.builds:
         return {}
     names = set(choose_services(project, named))
@@ -89,9 +97,12 @@ def resolve_built_images(
                 deployment.report.info(f"Keeping {in_use}, whose build context has not changed")
                 known = in_use
             else:
-                known = built[build.name] = _build(deployment, inventory, replace(build, options=options), architecture)
-                digests[known] = digest
+                due.append(_DueBuild(image, replace(build, options=options), architecture, digest))
         references[image] = known or local_reference(build.name)
+    built = _build_all(deployment, inventory, due)
+    for each in due:
+        references[each.image] = built[each.build.name]
+        digests[built[each.build.name]] = each.digest
     deployment.project = with_launches(project, lambda config, launch: _with_image(launch, references))
     return built
 
@@ -118,8 +129,28 @@ def _find_ignore_file(build: ComposeBuild) -> Path:
     return own_rules if own_rules.is_file() else Path(build.folder, ".dockerignore")
 
 
-def _build(deployment: Deployment, inventory: ImageInventory, build: ComposeBuild, architecture: str | None) -> str:
-    body = {key: value for key, value in msgspec.to_builtins(build.options).items() if value} | {"name": build.name}
+def _build_all(deployment: Deployment, inventory: ImageInventory, due: Sequence[_DueBuild]) -> dict[str, str]:
+    """Return the new references by image name. Images with the same inputs are built once."""
+    built = dict[str, str]()
+    for first in due:
+        if first.build.name not in built:
+            alike = (each.build.name for each in due if _have_same_inputs(first, each))
+            aliases = [name for name in alike if name not in (first.build.name, *built)][:MAX_ALIASES]
+            built |= _build(deployment, inventory, first.build, first.architecture, aliases)
+    return built
+
+
+def _have_same_inputs(one: _DueBuild, other: _DueBuild) -> bool:
+    """Secrets cannot be compared without reading them, so builds that have some count as different."""
+    is_alike = replace(one.build, name=other.build.name) == other.build and one.architecture == other.architecture
+    return is_alike and not (one.build.secrets or other.build.secrets)
+
+
+def _build(
+    deployment: Deployment, inventory: ImageInventory, build: ComposeBuild, architecture: str | None, aliases: list[str]
+) -> dict[str, str]:
+    names, options = [build.name, *aliases], msgspec.to_builtins(build.options) | {"aliases": aliases}
+    body = {key: value for key, value in options.items() if value} | {"name": build.name}
     folder, host_id = Path(build.folder), inventory.pick_host(build.name, architecture)
 
     secrets = _read_secrets(build, deployment.report)
@@ -136,8 +167,8 @@ def _build(deployment: Deployment, inventory: ImageInventory, build: ComposeBuil
             dockerfile, body["dockerfile"] = _read_dockerfile(build), DOCKERFILE
             body["needsBuildkit"] = _needs_buildkit(dockerfile)
             body["args"] = _platform_arguments(dockerfile, inventory.architectures[host_id]) | build.options.args
-        deployment.report.info(f"Building {build.name} on {inventory.host_name(host_id)}")
-        reference = add_image(deployment.stack.session, host_id, "buildimage", body, pack)
+        deployment.report.info(f"Building {', '.join(names)} on {inventory.host_name(host_id)}")
+        references = add_image(deployment.stack.session, host_id, "buildimage", body, pack).split()
     except OSError as error:
         why = clean(f"{error.filename}: {error.strerror}")
         try_ = "check `build` in the file; with `pull_policy: missing`, `image` comes from its registry instead"
@@ -148,8 +179,9 @@ def _build(deployment: Deployment, inventory: ImageInventory, build: ComposeBuil
         elif body.get("needsBuildkit") and "parse error" in (error.why or ""):
             error.try_ = "if the host's Docker is older than 23, begin the file with `# syntax=docker/dockerfile:1`"
         raise
-    deployment.report.info(f"Built {reference}")
-    return reference
+    for reference in references:
+        deployment.report.info(f"Built {reference}")
+    return dict(zip(names, references, strict=False))  # An older node ignores aliases; they are then built in turn.
 
 
 def _read_secrets(build: ComposeBuild, report: Report) -> dict[str, bytes]:

@@ -134,6 +134,15 @@ async def test_image_of_a_protected_service_gets_no_newer_build(site: Site, acti
         assert (await site.ask("POST", f"{HOST}?{action}", {"name": name})).status == status
 
 
+async def test_image_of_a_protected_service_gets_no_newer_build_through_an_alias(site: Site) -> None:
+    replica, built = site.world.replica, {"imageUuid": f"docker:corral.internal/ops-agent:{'a' * 12}"}
+    request = "POST", f"{HOST}?buildimage", {"name": "ops", "aliases": ["ops-agent"]}
+    early = (await site.ask(*request)).body["token"]
+    await make_service(site.world.root, site.made["stack ops"], "built", launchConfig=built)
+    assert why_no_build(Index(replica.state), tickets.read(KEYS, early, replica.now) or {}, replica.now)
+    assert (await site.ask(*request)).status == 403
+
+
 async def test_only_administrators_decide_about_votes(site: Site) -> None:
     site.world.replica.apply(ON)
     assert (await site.ask("PUT", HOST, {"labels": {"corral.vote": "yes"}})).status == 403

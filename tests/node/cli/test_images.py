@@ -18,6 +18,7 @@ from node.cli.settings import Settings
 from node.compose.document import ComposeError
 from node.engine.build_context import DOCKERFILE, digest_context, pack_context
 from node.engine.memory_images import MemoryImages
+from node.model.local_images import MAX_ALIASES
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.compose.projects import read
@@ -45,6 +46,21 @@ def test_up_builds_what_is_missing_and_only_that(typed: Typed, served: Served) -
     assert built.startswith("corral.internal/shop-web:")
     assert images(served) == {"web": built, "worker": built, "db": "redis"}
     assert "Building" not in typed("compose", "up", "-d").err
+
+
+@pytest.mark.parametrize(("other", "builds"), [(".", 1), ("{context: ., args: {A: b}}", 2), ("{secrets: [key]}", 2)])
+def test_services_with_the_same_inputs_share_one_build(typed: Typed, served: Served, other: str, builds: int) -> None:
+    services = f"web: {{build: .}}, jobs: {{build: {other}}}, worker: {{build: .}}"
+    Path("compose.yaml").write_text(f"{{services: {{{services}}}, secrets: {{key: {{file: Dockerfile}}}}}}")
+    assert typed("compose", "up", "-d").err.count("Step : FROM") == builds
+    assert {*images(served).values()} == {*served.engine.local_images.kept}
+    assert all(image.startswith(f"corral.internal/shop-{name}:") for name, image in images(served).items())
+
+
+@pytest.mark.parametrize("aliases", [["No Name"], [f"a{number}" for number in range(MAX_ALIASES + 1)]])
+def test_bad_aliases_of_a_build_are_refused(typed: Typed, aliases: list[str]) -> None:
+    result = typed("api", "POST", "hosts/1h1?action=buildimage", "-d", json.dumps({"name": "a", "aliases": aliases}))
+    assert (result.code, "aliases" in result.err + result.out) == (1, True)
 
 
 def test_first_image_of_a_privileged_stack_is_built_even_if_one_has_its_name(typed: Typed) -> None:

@@ -246,6 +246,7 @@ export interface Balance extends Resource {
 }
 
 export interface BuildImageInput extends Resource {
+  readonly aliases: readonly string[];
   readonly args: Readonly<Record<string, string>>;
   readonly dockerfile: string;
   readonly extraHosts: readonly string[];

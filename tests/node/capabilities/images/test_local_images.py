@@ -129,7 +129,9 @@ async def test_host_asks_for_the_whole_archive_only_if_a_partial_copy_fails(host
 @pytest.mark.tier(2)
 @pytest.mark.parametrize("is_manual", [False, True])
 async def test_copy_is_backed_up_at_once_only_if_its_source_may_have_no_backup(hosts: Hosts, is_manual: bool) -> None:
-    await hosts.there.fetch((await hosts.build_by_hand()).id if is_manual else await hosts.build())
+    name = (await hosts.build_by_hand()).id if is_manual else await hosts.build()
+    for _ in range(2):  # The second time the image is here, as it is under a second name.
+        await hosts.there.fetch(name)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(lambda: hosts.there._wakeup.wait(at_most=REPLICATION_INTERVAL))
         await trio.testing.wait_all_tasks_blocked()
