@@ -53,6 +53,17 @@ def find_unpullable_builds(state: State, environment_id: int) -> Steps[set[str]]
     return found
 
 
+def find_upcoming_images(state: State, host: Host) -> set[str]:
+    """Return the local images to which services are being upgraded that have a running container on `host`."""
+    upgraded = {each.id: each for each in state.services.values() if each.state == "upgrading"}
+    rows = state.containers.values() if upgraded and host.state == "active" and not host.disk_is_full else ()
+    here = {row.service_id for row in rows if row.host_id == host.id and row.desired == "running"}
+    launches = (
+        one for each in upgraded.values() if each.id in here for one in launches_of(each.launch, each.sidekicks)
+    )
+    return {reference for each in launches for reference in needed_references(each, None)}
+
+
 def find_lost_images(state: State, environment_id: int, held: Collection[HostImages]) -> dict[str, str]:
     """Return an alarm text, by image id, for each registry-less build that a service needs and `held` lacks.
 

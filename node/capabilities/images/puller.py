@@ -1,6 +1,7 @@
 """Pre-pulls images onto this host when a user requests it (`node pull`), and reports the results.
 
-The requests are read from the cluster state, so a pull that a restart interrupts is started again.
+The requests are read from the cluster state, so a pull that a restart interrupts is started again. The local
+images of an upgrade are fetched without a request, so that they travel while it waits for a job or an earlier batch.
 """
 
 import logging
@@ -11,6 +12,7 @@ import trio
 from msgspec.structs import replace
 
 from node.capabilities.images.builds import Fetch, pull_image
+from node.capabilities.images.plan import find_upcoming_images
 from node.commands import AnyCommand, ReportPull
 from node.model import Done, PullTask, RefusedError, State, host_of_node
 from node.parts import Part
@@ -28,6 +30,8 @@ MAX_CONCURRENT_PULLS = 2
 
 This is below the engine's own limit of parallel pulls, so that starting containers need not wait for pre-pulls.
 """
+MIN_POLL_INTERVAL = 0.1
+"""Shortest time between two scans of the cluster state, in seconds."""
 MAX_POLL_INTERVAL = 30.0
 """Longest time between two scans of the cluster state for pull requests, in seconds."""
 RETRY_AFTER = 1.0
@@ -69,16 +73,18 @@ class ImagePuller:
         self._fetch = fetch
         self._busy: set[int] = set()
         self._limit = trio.CapacityLimiter(MAX_CONCURRENT_PULLS)
+        self._prefetch_limit = trio.CapacityLimiter(MAX_CONCURRENT_PULLS)
         self.wakeup = Wakeup()
 
     @property
     def part(self) -> Part:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
-        return Part("image puller", self.run, wakes_on=("pull_tasks",), wake=self.wakeup.set)
+        return Part("image puller", self.run, wakes_on=("pull_tasks", "services"), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Pull the images that the state wants on this host, until cancelled."""
         self._busy.clear()  # Pulls of an earlier run have ended.
+        upcoming = set[str]()
         async with trio.open_nursery() as nursery:
             task_status.started()
             while True:
@@ -87,7 +93,17 @@ class ImagePuller:
                     if task.id not in self._busy:
                         self._busy.add(task.id)
                         nursery.start_soon(self._pull_and_report, task)
-                await self.wakeup.wait(at_most=MAX_POLL_INTERVAL)
+                begun, upcoming = upcoming, find_upcoming_images(self._replica.state, host) if host else set()
+                for image in sorted(upcoming - begun):
+                    nursery.start_soon(self._prefetch, image)
+                await self.wakeup.wait(at_most=MAX_POLL_INTERVAL, min_interval=MIN_POLL_INTERVAL)
+
+    async def _prefetch(self, image: str) -> None:
+        """Try once; the agent fetches the image again when a container needs it, and reports a failure."""
+        async with self._prefetch_limit:
+            with suppress(EngineError):
+                if self._fetch is not None and not await self._engine.has_image(image):
+                    await self._fetch(image)
 
     async def _pull_and_report(self, task: PullTask) -> None:
         report = ReportPull(node=self._me, id=task.id, error=TIMEOUT_MESSAGE)

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from math import inf
 from typing import Any
 
@@ -11,12 +12,14 @@ import trio
 from trio.testing import MockClock
 
 from node.capabilities.images.puller import MAX_CONCURRENT_PULLS, ImagePuller
+from node.commands import UpgradeService
 from node.engine.memory import MemoryEngine
 from node.model import HostPull
 from node.plan.leader.pull_tasks import PULL_TIMEOUT_MS, TIMEOUT_MESSAGE
-from node.ports import Login
+from node.ports import EngineError, Login
 from tests.fakes.replica import FakeReplica
-from tests.fakes.states import grown, node_id
+from tests.fakes.states import grown, launch, node_id, with_service, with_stack
+from tests.node.plan.leader.services.test_lifecycle import settled
 from tests.node.state.tables.test_pull_tasks import ask
 
 MINUTE = 60.0
@@ -139,3 +142,21 @@ async def test_pulls_without_an_end_make_room_for_others(autojump_clock: MockClo
         await trio.sleep(PULL_TIMEOUT_MS / 1000 + 2 * MINUTE)
         assert [pull.message for pull in replica.ended()] == [*([TIMEOUT_MESSAGE] * MAX_CONCURRENT_PULLS), None]
         assert replica.ended()[-1].status == "done"
+
+
+async def test_only_hosts_of_a_service_fetch_the_image_of_its_upgrade_and_try_once(autojump_clock: MockClock) -> None:
+    replica, image = Replica(settled(with_service(with_stack(grown(2))))), f"corral.internal/web:{'a' * 12}"
+    (old,), fetched = replica.state.containers.values(), []
+
+    async def fetch(number: int, reference: str) -> None:
+        fetched.append((number, reference))
+        raise EngineError("failed", "no host answers")
+
+    async with trio.open_nursery() as nursery:
+        for number in (1, 2):
+            engine = MemoryEngine(replica.now_ms)
+            await nursery.start(ImagePuller(node_id(number), replica, engine, fetch=partial(fetch, number)).run)
+        replica.apply(UpgradeService(id=1, launch=launch(image_uuid=f"docker:{image}")))
+        await trio.sleep(10 * MINUTE)
+        nursery.cancel_scope.cancel()
+    assert fetched == [(old.host_id, image)]
