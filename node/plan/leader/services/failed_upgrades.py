@@ -77,12 +77,17 @@ def _has_restarted(row: Container) -> bool:
 
 
 def monitoring_message(plan: PlanBuilder, upgrade: Upgrade, new: Sequence[Container]) -> str | None:
-    """Return a status message naming a `new` container that has not yet run for `upgrade.monitor_ms`, or None."""
+    """Return a status message naming a `new` container that has not yet run for `upgrade.monitor_ms`, or None.
+
+    The service is planned again as soon as that container's time is over.
+    """
     for row in new if upgrade.monitor_ms else ():
         for part in plan.allocations.unit_of(row):
             # A quick restart shows only in the host's own time.  A clock that is far ahead must not stall it.
             starts = (part.since or 0, part.seen.started or 0)
-            if part.seen.status == "running" and any(abs(plan.now - at) < upgrade.monitor_ms for at in starts):
+            recent = [at for at in starts if abs(plan.now - at) < upgrade.monitor_ms]
+            if part.seen.status == "running" and recent:
+                plan.timers[row.service_id or 0] = max(recent) + upgrade.monitor_ms
                 again = "has ended by itself, and " if _has_restarted(part) else ""
                 return f"{part.title} {again}has to keep running for {upgrade.monitor_ms / 1000:g} s"
     return None

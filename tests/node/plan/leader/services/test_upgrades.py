@@ -34,7 +34,7 @@ from node.commands import (
     UpgradeToService,
 )
 from node.model import Container, ContainerStatus, Done, HealthCheck, State
-from node.plan.leader.rounds import ClusterView
+from node.plan.leader.rounds import ClusterView, Planner
 from node.plan.leader.services.failed_upgrades import STUCK_MS
 from node.state import apply
 from node.state.resources.volumes import MOVE_LABEL
@@ -331,6 +331,15 @@ def test_each_batch_is_monitored_also_the_last_one() -> None:
     assert (cluster.run(10), cluster.images().count(NEW_IMAGE)) == ("upgrading", 2)
     assert cluster.state.services[1].message == "2 of 2 replaced; shop_web_2 has to keep running for 10 s"
     assert cluster.run(3) == "upgraded"
+
+
+def test_leader_plans_again_at_the_moment_when_monitoring_ends() -> None:
+    cluster, planner = Cluster(scale=1), Planner()
+    cluster.upgrade(monitor_ms=10_000)
+    cluster.run(8)
+    ends_at = (cluster.rows[-1].since or 0) + 10_000
+    planner.round(cluster.state, ClusterView(), ends_at - 300, Random(0))
+    assert planner.next_timer_in(ends_at - 300) == 0.3
 
 
 @pytest.mark.parametrize(("rolls_back", "state"), [(PATIENCE, "rolling-back"), (None, "upgrading")])
