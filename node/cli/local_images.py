@@ -8,7 +8,7 @@ import codecs
 import io
 import select
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass
 from typing import IO, Any
 
@@ -104,11 +104,14 @@ class _Upload(io.RawIOBase):
         self._websocket, self._sent, self._reference = websocket, 0, ""
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
         self._is_quiet = session.settings.quiet
+        self._ended: SocketEnded | None = None
 
     def writable(self) -> bool:
         return True
 
     def write(self, data: Any) -> int:
+        if self._ended is not None:  # The archive and the buffer each write once more when they are closed.
+            raise self._ended
         piece = data[:CHUNK_BYTES]
         while self._websocket.is_behind:
             select.select([self._websocket], [self._websocket], [])
@@ -128,14 +131,22 @@ class _Upload(io.RawIOBase):
         return self._reference
 
     def _read_messages(self) -> None:
-        with suppress(TimeoutError):
+        try:
             while not self._reference:
-                kind, _, text = str(self._websocket.receive(0)).partition(" ")
-                if kind == ":error":
-                    self.error = text
-                    raise SocketEnded(1011, text)
-                if kind == "00":
-                    self._reference = base64.b64decode(text).decode()
-                elif kind == "01" and not self._is_quiet:
-                    lines = click.unstyle(self._decoder.decode(base64.b64decode(text))).replace("\r", "").split("\n")
-                    click.echo("\n".join(clean(each.expandtabs()) for each in lines), err=True, nl=False)
+                self._handle_message(str(self._websocket.receive(0)))
+        except TimeoutError:
+            pass
+        except SocketEnded as error:
+            self._ended = error
+            raise
+
+    def _handle_message(self, message: str) -> None:
+        kind, _, text = message.partition(" ")
+        if kind == ":error":
+            self.error = text
+            raise SocketEnded(1011, text)
+        if kind == "00":
+            self._reference = base64.b64decode(text).decode()
+        elif kind == "01" and not self._is_quiet:
+            lines = click.unstyle(self._decoder.decode(base64.b64decode(text))).replace("\r", "").split("\n")
+            click.echo("\n".join(clean(each.expandtabs()) for each in lines), err=True, nl=False)

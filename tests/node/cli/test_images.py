@@ -6,7 +6,10 @@ import os
 import tarfile
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
+from itertools import chain, repeat
 from pathlib import Path
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -100,6 +103,18 @@ def test_failed_build_says_why_and_creates_nothing(typed: Typed, served: Served,
     result = typed("compose", "up", "-d")
     assert (result.code, images(served)) == (1, {})
     assert said in result.err
+
+
+def test_build_that_is_refused_during_its_upload_says_why(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    websocket = Mock(is_behind=False)
+    websocket.post.side_effect = AssertionError("the socket is closed")
+    monkeypatch.setattr("node.cli.local_images.connect_with", lambda *_: websocket)
+    websocket.receive.side_effect = chain([":error no BuildKit"], repeat(TimeoutError))
+    Path("large").write_bytes(bytes(1_000_000))
+    pack = partial(pack_context, Path.cwd(), b"FROM x", Path(".dockerignore"))
+    with closing(ApiSession(Settings(socket=str(served.socket)), {})) as session, pytest.raises(CliError) as raised:
+        add_image(session, "1h1", "buildimage", {"name": "shop-web"}, pack)
+    assert raised.value.why == "no BuildKit"
 
 
 def test_build_on_a_host_that_is_lost_says_to_try_again(served: Served) -> None:
