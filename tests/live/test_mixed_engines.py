@@ -135,19 +135,23 @@ class TestDebian13:
         site.spread()
         site.assert_serves("first")
 
-    def test_new_version_is_copied_without_the_layers_of_the_old_one(self, site: Site) -> None:
+    @pytest.mark.parametrize(("source", "target"), [(CONTAINERD, CLASSIC), (CLASSIC, CONTAINERD)])
+    def test_new_version_is_copied_without_the_layers_of_the_old_one(
+        self, site: Site, source: str, target: str
+    ) -> None:
         site.sh("h1", "head -c 5000000 /dev/urandom >large; sed -i '1a COPY large /' Dockerfile")
-        site.only_on(CONTAINERD, "echo first >page; node compose up -d")
+        site.sh("h1", "sed -i 's/ --chmod=[0-9]*//' Dockerfile")  # The classic host may lack BuildKit.
+        site.only_on(source, "echo first >page; node compose up -d")
         site.spread()
-        before = site.received_bytes(CLASSIC)
-        site.only_on(CONTAINERD, "echo second >page; node compose build")
+        before = site.received_bytes(target)
+        site.only_on(source, "echo second >page; node compose build")
         site.sh(
-            CONTAINERD,
+            source,
             "node service upgrade site/web $(docker images --format '{{.Repository}}:{{.Tag}}' "
             "'corral.internal/site*' | grep -v built- | head -1)",
         )
         site.assert_serves("second")
-        assert site.received_bytes(CLASSIC) - before < 1_000_000
+        assert site.received_bytes(target) - before < 1_000_000
 
     def test_large_volume_of_a_sidekick_follows_its_image_until_it_is_written(self, site: Site) -> None:
         steps = "RUN mkdir /code && cd /code && touch $(seq 1100)\nCOPY page /code/\nVOLUME /code\n"
