@@ -25,7 +25,7 @@ _OCI = "application/vnd.oci.image"
 _FILE = 1
 
 
-class _Entry(msgspec.Struct, frozen=True):
+class _TarSplitEntry(msgspec.Struct, frozen=True):
     """A line of `tar-split.json.gz`: a file's content by its name and size, or else raw bytes in `payload`."""
 
     type: int
@@ -67,9 +67,9 @@ class StoredImage:
             write(tar_header(path, len(content)) + content + bytes(-len(content) % BLOCK))
         write(bytes(2 * BLOCK))
 
-    def _entries(self, layer: str) -> Iterator[_Entry]:
+    def _entries(self, layer: str) -> Iterator[_TarSplitEntry]:
         with gzip.open(self._records[layer] / "tar-split.json.gz") as lines:
-            yield from map(msgspec.json.Decoder(_Entry).decode, lines)
+            yield from map(msgspec.json.Decoder(_TarSplitEntry).decode, lines)
 
     def _read_layer(self, layer: str) -> Iterator[bytes]:
         folder = self._root / "overlay2" / (self._records[layer] / "cache-id").read_text() / "diff"
@@ -104,7 +104,7 @@ def blob_path(digest: str) -> str:
     return f"blobs/{digest.replace(':', '/')}"
 
 
-def _size_of(entry: _Entry) -> int:
+def _size_of(entry: _TarSplitEntry) -> int:
     return entry.size if entry.type == _FILE else len(entry.payload or b"")
 
 
