@@ -6,7 +6,10 @@ import os
 import tarfile
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
+from itertools import chain, repeat
 from pathlib import Path
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -18,6 +21,7 @@ from node.cli.settings import Settings
 from node.compose.document import ComposeError
 from node.engine.build_context import DOCKERFILE, digest_context, pack_context
 from node.engine.memory_images import MemoryImages
+from node.model.local_images import MAX_ALIASES
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.compose.projects import read
@@ -45,6 +49,21 @@ def test_up_builds_what_is_missing_and_only_that(typed: Typed, served: Served) -
     assert built.startswith("corral.internal/shop-web:")
     assert images(served) == {"web": built, "worker": built, "db": "redis"}
     assert "Building" not in typed("compose", "up", "-d").err
+
+
+@pytest.mark.parametrize(("other", "builds"), [(".", 1), ("{context: ., args: {A: b}}", 2), ("{secrets: [key]}", 2)])
+def test_services_with_the_same_inputs_share_one_build(typed: Typed, served: Served, other: str, builds: int) -> None:
+    services = f"web: {{build: .}}, jobs: {{build: {other}}}, worker: {{build: .}}"
+    Path("compose.yaml").write_text(f"{{services: {{{services}}}, secrets: {{key: {{file: Dockerfile}}}}}}")
+    assert typed("compose", "up", "-d").err.count("Step : FROM") == builds
+    assert {*images(served).values()} == {*served.engine.local_images.kept}
+    assert all(image.startswith(f"corral.internal/shop-{name}:") for name, image in images(served).items())
+
+
+@pytest.mark.parametrize("aliases", [["No Name"], [f"a{number}" for number in range(MAX_ALIASES + 1)]])
+def test_bad_aliases_of_a_build_are_refused(typed: Typed, aliases: list[str]) -> None:
+    result = typed("api", "POST", "hosts/1h1?action=buildimage", "-d", json.dumps({"name": "a", "aliases": aliases}))
+    assert (result.code, "aliases" in result.err + result.out) == (1, True)
 
 
 def test_first_image_of_a_privileged_stack_is_built_even_if_one_has_its_name(typed: Typed) -> None:
@@ -84,6 +103,18 @@ def test_failed_build_says_why_and_creates_nothing(typed: Typed, served: Served,
     result = typed("compose", "up", "-d")
     assert (result.code, images(served)) == (1, {})
     assert said in result.err
+
+
+def test_build_that_is_refused_during_its_upload_says_why(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    websocket = Mock(is_behind=False)
+    websocket.post.side_effect = AssertionError("the socket is closed")
+    monkeypatch.setattr("node.cli.local_images.connect_with", lambda *_: websocket)
+    websocket.receive.side_effect = chain([":error no BuildKit"], repeat(TimeoutError))
+    Path("large").write_bytes(bytes(1_000_000))
+    pack = partial(pack_context, Path.cwd(), b"FROM x", Path(".dockerignore"))
+    with closing(ApiSession(Settings(socket=str(served.socket)), {})) as session, pytest.raises(CliError) as raised:
+        add_image(session, "1h1", "buildimage", {"name": "shop-web"}, pack)
+    assert raised.value.why == "no BuildKit"
 
 
 def test_build_on_a_host_that_is_lost_says_to_try_again(served: Served) -> None:
