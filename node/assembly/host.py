@@ -45,7 +45,7 @@ class HostParts:
         self.quiescer = self._make_quiescer()
         """Pauses or stops containers while their volumes are backed up or restored."""
         folder = adapters.kept_logs
-        self.logs = folder and LogKeeper(consensus, adapters.engine, folder, adapters.now_ms, adapters.offload)
+        self.logs = LogKeeper(consensus, adapters.engine, folder, adapters.now_ms, adapters.offload) if folder else None
         """Keeps the logs of removed containers."""
         self.agent: Agent = self._make_agent()
         self.contents = ContentWatch(me, consensus, adapters.engine)
