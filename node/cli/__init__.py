@@ -19,9 +19,9 @@ def main() -> None:
 
     If Corral's `node` link shadows another `node` on PATH, such as Node.js, that program is run instead.
     """
-    _yield_to_node_js()
-    sys.unraisablehook = _repeat_lost_interrupt
     try:
+        _yield_to_node_js()
+        sys.unraisablehook = _repeat_lost_interrupt
         defer_sigint_in_imports()
         from node.cli.root import run  # noqa: PLC0415 - Ctrl-C during this import is handled here
     except KeyboardInterrupt:

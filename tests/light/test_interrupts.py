@@ -39,8 +39,7 @@ def wait_for_end(process: subprocess.Popen[bytes]) -> tuple[bytes, bytes]:
 
 def is_worded(ran: Ran) -> bool:
     """Whether it ended in words of ours; Python reports, or loses, one that comes before our code is read."""
-    # Not all of the checkout: the virtual environment is in it, too.
-    is_ours = f'File "{ROOT}/node/' in ran.err and "from node.cli.root import run" not in ran.err
+    is_ours = ", in main\n" in ran.err and "from node.cli.root import run" not in ran.err
     return "Traceback" not in ran.err or not is_ours or "Exception ignored in" in ran.err
 
 
