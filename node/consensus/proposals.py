@@ -24,7 +24,8 @@ from node.plan.authorization import authorize_command
 from node.ports import OutcomeUnknown, Unavailable
 from node.runtime.logs import describe_error
 from node.sizes import render_size
-from node.state import FAULTY, TOO_OLD, count_results, find_result, is_sweeping
+from node.state.apply import FAULTY, TOO_OLD, is_sweeping
+from node.state.recent import count_results, find_result
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.messages import (

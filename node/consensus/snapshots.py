@@ -26,7 +26,7 @@ from node.plan.leader.quotas.log_limit import ENTRY_BYTES, LogLimit
 from node.ports import Offload
 from node.runtime.logs import describe_error
 from node.runtime.supervisor import Supervisor
-from node.state import encode_state
+from node.state.codec import encode_state
 from node.store.errors import NewerStateError
 from protocol.ids import Index
 from protocol.raft.core import Raft

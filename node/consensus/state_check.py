@@ -18,7 +18,7 @@ from node.consensus.context import ConsensusContext
 from node.model import State
 from node.peers.rpc import BYTES, Codec, PeerCaller, Rpc, RpcError
 from node.ports import Offload
-from node.state import DIGEST_FORMAT, state_digest
+from node.state.codec import DIGEST_FORMAT, state_digest
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind, decode_index, encode_index
 from protocol.raft.core import Raft

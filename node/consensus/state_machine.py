@@ -26,8 +26,10 @@ from node.ports import Offload
 from node.runtime.failpoints import failpoint
 from node.runtime.logs import describe_error, trace_error
 from node.runtime.notify import notify
-from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, is_sweeping, rehearse
+from node.state.apply import FAULTY, Fault, apply_proposals, is_sweeping, rehearse
 from node.state.clock import next_time
+from node.state.indexes import Indexes
+from node.state.txn import TOO_MUCH
 from protocol.ids import Index
 from protocol.raft.messages import Entry, EntryKind
 

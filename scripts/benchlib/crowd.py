@@ -22,7 +22,7 @@ from node.commands import (
 )
 from node.config import FEATURE_LEVEL
 from node.model import AuditEntry, ContainerStatus, LaunchConfig, State
-from node.state import encode_state
+from node.state.codec import encode_state
 from node.state.tables.audit import MAX_ROWS
 from node.store.log import LogStore
 from protocol.ids import Index, NodeId, Term

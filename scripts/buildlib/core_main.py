@@ -7,7 +7,8 @@ import pickle
 import sys
 
 from node.commands import decode_proposal
-from node.state import apply_proposals, decode_state, encode_state
+from node.state.apply import apply_proposals
+from node.state.codec import decode_state, encode_state
 
 
 def fold(snapshot: bytes | None, entries: list[bytes]) -> bytes:

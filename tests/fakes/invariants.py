@@ -7,11 +7,11 @@ from typing import Any
 import msgspec
 
 from node.model import TABLES, ApiKey, Container, Password, PortBinding, State
-from node.state import Allocations, Indexes
 from node.state.history import EVENT_BYTES, MAX_EVENTS
-from node.state.indexes import indexes_of
+from node.state.indexes import Indexes, indexes_of
 from node.state.launch_history import MAX_VERSIONS, versions_of
 from node.state.resources.addresses import parse_subnet
+from node.state.resources.allocations import Allocations
 from node.state.resources.ports import HostPorts
 from node.state.site_access import active_provider
 from node.state.tables.accounts import PROVIDER_SETTING

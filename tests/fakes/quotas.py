@@ -7,7 +7,7 @@ from node.model import Refused, Result, State
 from node.plan.leader.quotas.limits import DEFAULT_QUOTAS, Quotas, commands_within_quota, reserve_quota
 from node.plan.leader.quotas.usage import QuotaUsage
 from node.plan.leader.rounds import ClusterView
-from node.state import apply_proposals
+from node.state.apply import apply_proposals
 from tests.fakes.planning import plan
 from tests.fakes.states import reports
 

@@ -13,7 +13,7 @@ from node.commands import AnyCommand, Batch, Observation, ReportContainers, Repo
 from node.model import Container, ContainerStatus, Done, EngineProblem, Host, Service, State
 from node.plan.engine_health import GRACE, is_engine_responsive
 from node.plan.leader.rounds import ClusterView, Planner
-from node.state import apply
+from node.state.apply import apply
 from node.state.jobs import has_ended
 from node.state.tables.drains import with_effective_desired
 from node.state.tables.secret_files import secrets_by_name, secrets_version

@@ -35,7 +35,7 @@ from node.model import (
 )
 from node.plan.leader.pull_tasks import pulls_of_host
 from node.ports import ConsensusView, EngineVolume
-from node.state import apply
+from node.state.apply import apply
 from node.state.tables.drains import with_effective_desired
 from node.steps import finish
 from protocol.ids import Index, NodeId, Term, new_node_id

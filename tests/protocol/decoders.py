@@ -25,7 +25,7 @@ from node.membership.admission import RENEW, RenewalRequest
 from node.peers import stream_messages as streams
 from node.peers.rpc import msgpack_codec
 from node.ports import ERR, OUT, LogLine
-from node.state import decode_state, encode_state
+from node.state.codec import decode_state, encode_state
 from node.steps import finish
 from protocol import claim, join, messages, pki, probe, readmission, seal, tokens, wire
 from protocol.errors import ProtocolError

@@ -18,8 +18,8 @@ from node.plan.host.peers import render_overlay
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import ClusterView
 from node.ports import EngineContainer
-from node.state import state_digest
 from node.state.clock import MAX_BACK_MS
+from node.state.codec import state_digest
 from node.state.secrets import keys_of
 from node.state.service_states import STATE_TRAITS
 from protocol.ids import Index, NodeId

@@ -20,7 +20,7 @@ from node.model import Done, Host, Refused, RefusedError, State, host_of_node
 from node.peers.rpc import PeerCaller
 from node.ports import Unavailable
 from node.runtime.errors import CannotRunError
-from node.state import apply
+from node.state.apply import apply
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.states import grown, node_id

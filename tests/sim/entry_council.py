@@ -15,7 +15,7 @@ from node.model import Done, Refused, RefusedError, State, host_of_node
 from node.peers.link import UNKNOWN_ASKER
 from node.plan.authorization import authorize_command
 from node.ports import MemberView, Unavailable
-from node.state import apply
+from node.state.apply import apply
 from protocol.ids import Index, NodeId
 from protocol.raft.messages import Config
 from protocol.raft.quorum import has_quorum

@@ -35,7 +35,7 @@ from node.peers.rpc import LinkDownError, RequestFailedError
 from node.plan.authorization import authorize_command
 from node.plan.tokens import TokenCreator, new_token_uuid
 from node.ports import Unavailable
-from node.state import apply_proposals
+from node.state.apply import apply_proposals
 from node.store.identity import DataFolder
 from node.store.log import LogStore
 from protocol.errors import AuthenticityError

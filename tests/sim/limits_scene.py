@@ -18,7 +18,8 @@ from node.plan.authorization import authorize_command
 from node.plan.host.spec import HOSTNAME_OVERRIDE
 from node.plan.leader.quotas.limits import RESULT_BYTES
 from node.plan.leader.rounds import ClusterView, Planner
-from node.state import apply_proposals, state_digest
+from node.state.apply import apply_proposals
+from node.state.codec import state_digest
 from node.state.indexes import indexes_of
 from tests.fakes.invariants import check_indexes, check_invariants
 from tests.fakes.states import admit, grown, node_id, with_service, with_stack

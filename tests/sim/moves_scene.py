@@ -24,7 +24,7 @@ from node.peers.streams import StreamFailed
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import EngineError, Unavailable
 from node.runtime.error_groups import first_error
-from node.state import apply
+from node.state.apply import apply
 from node.state.resources.migration_groups import migration_groups_on
 from node.state.tables.volume_moves import open_moves
 from node.volume_ports import CopyPass

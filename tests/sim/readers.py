@@ -16,7 +16,7 @@ from node.plan.host.peers import render_overlay
 from node.plan.host.secret_keys import plan_secrets
 from node.plan.host.spec import render_spec
 from node.plan.leader.rounds import ClusterView
-from node.state import decode_state, encode_state, state_digest
+from node.state.codec import decode_state, encode_state, state_digest
 from tests.fakes.planning import plan
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Client

@@ -40,7 +40,7 @@ from node.plan.host.agent_steps import (
 )
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import ContainerSpec, EngineContainer, EngineError, EngineVolume
-from node.state import apply
+from node.state.apply import apply
 from node.state.plans import plan_number
 from node.state.resources.volumes import writable_sources
 from node.state.tables.health import ObserverRing, health_now, observing_hosts

@@ -11,8 +11,9 @@ from node.model import Container, Done, Host, Result, Service, State, host_of_no
 from node.plan.host.agent_steps import AnyAction, Create, Remove, Restart, Stop
 from node.plan.host.logins import pull_login
 from node.plan.host.names import DOMAIN, MAX_LABEL, NameRenderer, is_preferred, render_names
-from node.state import apply_proposal, state_digest
+from node.state.apply import apply_proposal
 from node.state.clock import MAX_BACK_MS
+from node.state.codec import state_digest
 from node.state.rules.privileges import host_privileges
 from node.state.tables.drains import is_past_drain_deadline
 from node.state.units import unit_dependencies

@@ -48,7 +48,8 @@ from node.plan.host.agent_steps import (
 )
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import EngineError
-from node.state import apply_proposals, decode_state, encode_state, state_digest
+from node.state.apply import apply_proposals
+from node.state.codec import decode_state, encode_state, state_digest
 from node.state.indexes import Indexes
 from node.state.plans import plan_number
 from node.state.tables.members import find_account

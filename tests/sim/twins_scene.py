@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import Start
-from node.state import apply
+from node.state.apply import apply
 from tests.node.plan.host.test_agent import FRESH, NOW, make
 from tests.node.plan.host.test_twins import NFS, created, pair
 

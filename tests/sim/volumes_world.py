@@ -17,8 +17,7 @@ from node.capabilities.volumes.plan.search import search_commands, wanted_names
 from node.model import Done, Result, VolumeMove
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import EngineVolume
-from node.state import apply
-from node.state.apply import FAULTY
+from node.state.apply import FAULTY, apply
 from node.state.plans import plan_number
 from node.state.tables.volume_moves import open_moves
 from node.steps import finish

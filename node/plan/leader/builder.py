@@ -14,8 +14,8 @@ from node.commands import Placement, SingleCommand, encode_command
 from node.model import Container, Service, State, Volume
 from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.placement.staying import AwaitedJobs
-from node.state import Allocations
 from node.state.indexes import NameIndex
+from node.state.resources.allocations import Allocations
 from node.state.resources.volume_index import VolumeIndex
 from node.state.resources.volume_needs import VolumeUnit
 from node.state.resources.volume_users import blank_volume, bound_volume

@@ -25,7 +25,7 @@ from node.plan.leader.purge import plan_purge
 from node.plan.leader.services.balancing import plan_balance
 from node.plan.leader.services.lifecycle import plan_container, plan_service, plan_stacks
 from node.plan.leader.timers import plan_rewind
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 from node.state.resources.reservations import capacity_of
 from node.state.resources.volume_index import VolumeIndex
 from node.state.rules.affinity import is_global

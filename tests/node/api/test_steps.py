@@ -17,7 +17,7 @@ from node.api.definitions import DEFINITIONS
 from node.api.definitions.definition import Definition
 from node.commands import AnyCommand, Proposal, encode_command
 from node.model import Done, Refused, RefusedError, State
-from node.state import apply_proposals
+from node.state.apply import apply_proposals
 from node.state.indexes import indexes_of
 from tests.fakes.replica import FakeReplica
 from tests.fakes.steps import LONGEST, TRIES, StepClock

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from node.commands import ClaimMachine, ReportMachine
 from node.model import MachineInstance
-from node.state import decode_state, encode_state
+from node.state.codec import decode_state, encode_state
 from protocol.seal import public_of
 from tests.fakes.replica import ME
 from tests.fakes.sealed import PRIVATE

@@ -14,7 +14,7 @@ from node.consensus.proposals import SUBMIT, Proposals, QueuedProposal, encode_r
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, Refused, RefusedError, State
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.ports import OutcomeUnknown, Unavailable
-from node.state import MAX_RECENT
+from node.state.recent import MAX_RECENT
 from protocol.ids import NodeId
 from protocol.messages import Kind, Submit, SubmitReply, decode_submit, encode as encode_record
 from protocol.raft.vocabulary import DEFAULT_LIMITS, ProposalsFull

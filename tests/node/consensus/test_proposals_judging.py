@@ -13,7 +13,7 @@ from node.model import DEFAULT_ENVIRONMENT_ID, Done, LaunchConfig, RefusedError,
 from node.peers.rpc import PeerCaller
 from node.plan.leader.quotas.growth import ESTIMATES
 from node.plan.leader.quotas.usage import Growth
-from node.state import FAULTY
+from node.state.apply import FAULTY
 from node.state.handlers import HANDLERS, Handler
 from node.state.txn import Txn
 from protocol.errors import AuthenticityError

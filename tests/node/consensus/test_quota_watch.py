@@ -9,7 +9,7 @@ from node.commands import CreateContainer, CreateStack, UpdateStack
 from node.consensus.quota_watch import COUNT_AFTER, QuotaWatch
 from node.model import State
 from node.plan.leader.quotas.usage import ROWS_PER_STEP, QuotaUsage
-from node.state import apply
+from node.state.apply import apply
 from tests.fakes.consensus import leading_alone
 from tests.fakes.states import done, grown, launch, with_stack
 

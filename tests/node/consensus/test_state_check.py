@@ -9,7 +9,7 @@ from node.consensus.driver import Consensus
 from node.consensus.state_check import COMPARE_INTERVAL, DIGEST_TIMEOUT, LEARNERS_AT_ONCE, POLL_INTERVAL, pick_diverged
 from node.model import DEFAULT_ENVIRONMENT_ID
 from node.peers.rpc import PeerCaller
-from node.state import state_digest
+from node.state.codec import state_digest
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind, encode_index
 from protocol.raft.messages import make_config

@@ -21,7 +21,7 @@ from node.consensus.state_check import COMPARE_INTERVAL, POLL_INTERVAL
 from node.engine.memory import MemoryEngine
 from node.membership.address_tracker import SEEDS_SAVE_INTERVAL
 from node.model import AuditRow, HostPull, PullTask, State
-from node.state import DIGEST_FORMAT, state_digest
+from node.state.codec import DIGEST_FORMAT, state_digest
 from node.state.tables.audit import MAX_ROWS, MAX_TEXT
 from node.state.tables.pull_tasks import MAX_PULLS
 from protocol.ids import NodeId

@@ -16,7 +16,9 @@ from node import commands as c
 from node.model import LaunchConfig, Service, Sidekick, State
 from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.rounds import ClusterView, Planner
-from node.state import Allocations, apply, encode_state
+from node.state.apply import apply
+from node.state.codec import encode_state
+from node.state.resources.allocations import Allocations
 from node.state.rules.affinity import GLOBAL_LABEL, pinned_to
 from tests.fakes.states import grown, node_id, reports, with_stack
 

@@ -18,7 +18,7 @@ from node.migrations.reading import read_snapshot
 from node.model import TABLES
 from node.plan.barrier import EXCHANGED_COMMANDS, FIRST_EXCHANGING_FORMAT
 from node.ports import Unavailable
-from node.state import encode_state
+from node.state.codec import encode_state
 from node.state.resources.volumes import is_within, shared_folders
 from node.store.log import LogStore
 from node.store.threaded import ThreadedStore

@@ -20,7 +20,9 @@ from node.model import DEFAULT_ENVIRONMENT_ID, LaunchConfig, Service, State, Vol
 from node.plan.leader.placement.volumes import VolumePlanner
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import EngineVolume
-from node.state import Allocations, apply, decode_state
+from node.state.apply import apply
+from node.state.codec import decode_state
+from node.state.resources.allocations import Allocations
 from node.state.resources.volume_needs import VolumeUnit
 from node.state.resources.volumes import is_within
 from scripts.buildlib.cores import RELEASES

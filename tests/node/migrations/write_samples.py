@@ -17,7 +17,8 @@ from msgspec.structs import replace
 from node.commands import InitCluster, encode_proposal
 from node.config import FEATURE_LEVEL, VERSION
 from node.model import State
-from node.state import apply_proposals, encode_state
+from node.state.apply import apply_proposals
+from node.state.codec import encode_state
 from node.state.txn import Txn
 from node.store.log import LogStore
 from protocol.raft.messages import Entry, EntryKind, SnapshotMeta, encode_config, make_config

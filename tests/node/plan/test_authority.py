@@ -17,7 +17,7 @@ from node.commands import (
 )
 from node.model import NextCa, Refused, State
 from node.plan.authority import READMIT_MS, advise_on_ca, is_readmitted, plan_ca, trusted_cas
-from node.state import apply
+from node.state.apply import apply
 from protocol.raft.messages import make_config
 from tests.fakes.states import admit, done, grown, node_id
 

@@ -24,7 +24,7 @@ from node.commands import (
 )
 from node.model import JoinToken, Refused, State
 from node.plan.tokens import TokenCreator, creator_of, new_token_uuid, why_token_refused
-from node.state import apply
+from node.state.apply import apply
 from protocol.join import TokenProof
 from protocol.tokens import token_secret_hash
 from tests.fakes.states import done, grown

@@ -20,9 +20,9 @@ from node.commands import (
 )
 from node.config import FEATURE_LEVEL
 from node.model import Change, Done, Refused, State, history_id
-from node.state import MAX_RECENT, TOO_OLD, apply, apply_proposal, count_results, find_result
+from node.state.apply import TOO_OLD, apply, apply_proposal
 from node.state.handlers import HANDLERS, handles
-from node.state.recent import join_results
+from node.state.recent import MAX_RECENT, count_results, find_result, join_results
 from tests.fakes.states import CLUSTER_ID, admit, done, found, grown, node_id, with_stack
 
 

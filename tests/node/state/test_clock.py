@@ -2,7 +2,7 @@
 
 from node.commands import CreateStack, Proposal
 from node.model import DEFAULT_ENVIRONMENT_ID
-from node.state import apply_proposals
+from node.state.apply import apply_proposals
 from node.state.clock import MAX_BACK_MS, next_time
 from tests.fakes.states import found
 

@@ -11,8 +11,7 @@ from msgspec import inspect
 
 from node.model import TABLES, Done, Result, Stack, State
 from node.runtime.logs import describe_error
-from node.state import decode_state, encode_state, state_digest
-from node.state.codec import PER_PIECE
+from node.state.codec import PER_PIECE, decode_state, encode_state, state_digest
 from node.state.recent import join_results, split_results
 from tests.fakes.states import done, found, grown, with_stack
 from tests.node.state.tables.test_containers import filled, standalone

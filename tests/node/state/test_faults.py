@@ -20,7 +20,8 @@ from node.commands import (
 )
 from node.config import FEATURE_LEVEL
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, RefusedError
-from node.state import FAULTY, apply, apply_proposal, apply_proposals, encode_state, rehearse
+from node.state.apply import FAULTY, apply, apply_proposal, apply_proposals, rehearse
+from node.state.codec import encode_state
 from node.state.handlers import HANDLERS as REAL_HANDLERS, Handler
 from node.state.indexes import indexes_of
 from node.state.txn import Txn

@@ -8,7 +8,8 @@ from hypothesis import given, settings, strategies as st
 from node import commands as c
 from node.commands import AnyCommand, Batch, Placement, Proposal, decode_proposal, encode_proposal
 from node.model import TABLES, AuditEntry, ContainerStatus, PortBinding, Refused, State
-from node.state import FAULTY, apply_proposal, decode_state, encode_state, state_digest
+from node.state.apply import FAULTY, apply_proposal
+from node.state.codec import decode_state, encode_state, state_digest
 from tests.fakes.invariants import check_invariants
 from tests.fakes.states import admit, done, found, launch, node_id, with_service, with_stack
 

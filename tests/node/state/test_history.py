@@ -27,7 +27,8 @@ from node.commands import (
     UpgradeService,
 )
 from node.model import ContainerStatus, HistoryEvent, HistoryKind, State, history_id
-from node.state import apply, encode_state
+from node.state.apply import apply
+from node.state.codec import encode_state
 from node.state.history import (
     DAY_MS,
     MAX_BYTES,

@@ -25,8 +25,8 @@ from node.commands import (
 from node.config import FEATURE_LEVEL
 from node.model import Done, Environment, RefusedError, ServiceLink, State
 from node.plan.leader.placement.filters import MAX_ON_HOST
-from node.state import Indexes, apply_proposals, rehearse
-from node.state.indexes import indexes_of
+from node.state.apply import apply_proposals, rehearse
+from node.state.indexes import Indexes, indexes_of
 from node.state.rules import configs
 from node.state.rules.affinity import HOST_LABEL
 from node.state.rules.bounds import MAX_HOST_SEARCHES, MAX_NON_ASCII

@@ -5,7 +5,8 @@ from hypothesis import given, settings, strategies as st
 from node.commands import AnyCommand, CreateStack, InitCluster, Proposal
 from node.config import FEATURE_LEVEL
 from node.model import Done
-from node.state import apply_proposal, apply_proposals, state_digest
+from node.state.apply import apply_proposal, apply_proposals
+from node.state.codec import state_digest
 from node.state.indexes import indexes_of
 from tests.fakes.invariants import check_indexes
 from tests.fakes.states import found

@@ -12,7 +12,7 @@ import pytest
 from node.commands import CreateApiKey, CreatePassword, Proposal, SingleCommand
 from node.model import ADMIN_ACCOUNT_ID, MAX_MESSAGE, Done, Refused, RefusedError
 from node.plan.leader.quotas.limits import RESULT_BYTES
-from node.state import apply, apply_proposal
+from node.state.apply import apply, apply_proposal
 from node.state.recent import join_results
 from protocol.messages import MAX_PROPOSAL
 from tests.fakes.states import found, grown, with_service, with_stack

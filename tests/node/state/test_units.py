@@ -7,7 +7,7 @@ import pytest
 
 from node.commands import AddContainer, CreateContainer, Placement, Seat, SetContainerDesired, UpdateService
 from node.model import LaunchConfig, RefusedError, Sidekick, State
-from node.state import apply
+from node.state.apply import apply
 from node.state.units import MAX_SIDEKICKS, check_unit, join_ports, split_ports
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.state.tables.test_containers import refusal as refused

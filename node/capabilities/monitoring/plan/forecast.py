@@ -16,9 +16,10 @@ from node.commands import Batch, DrainHost, MarkHostDown
 from node.model import Container, Host, Service, State, TaskVolume
 from node.plan.leader.placement.scheduler import Scheduler, Unschedulable
 from node.plan.leader.placement.staying import AwaitedJobs, why_job_waits, why_pinned, why_unit_pinned
-from node.state import Allocations, apply
+from node.state.apply import apply
 from node.state.host_removal import is_only_control, why_needed
 from node.state.jobs import has_ended
+from node.state.resources.allocations import Allocations
 from node.state.resources.volumes import MOVE_LABEL, is_folder, is_within, shared_folders, sources_of
 from node.state.rules.affinity import is_global
 from node.state.service_states import STATE_TRAITS

@@ -7,7 +7,7 @@ from node.commands import RecordVolumeSearch, SearchResult
 from node.model import Container, Service, State
 from node.plan.leader.placement.volumes import VolumePlanner
 from node.ports import EngineVolume
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volume_needs import VolumeUnit, wants_containers
 from node.state.resources.volumes import comparable_name, is_folder

@@ -11,7 +11,7 @@ from node.commands import AddContainer
 from node.model import Host, RefusedError, State
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import fill_slots
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 from node.state.resources.migration_groups import (
     MigrationGroup,
     after_move,

@@ -14,7 +14,7 @@ import msgspec
 from node.model import Container, Host, Service, Sidekick, State
 from node.plan.leader.placement.ranking import HostScore
 from node.plan.leader.placement.scheduler import PlacementSearch, Scheduler, Unschedulable
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 from node.steps import Steps
 
 MAX_EXPLAINED = 100

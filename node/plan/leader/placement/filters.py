@@ -16,8 +16,8 @@ from typing import ClassVar
 from node.model import Host, LaunchConfig, PortBinding
 from node.model.local_images import architecture_of
 from node.plan.engine_health import is_engine_responsive
-from node.state import Allocations
 from node.state.resources.addresses import Subnet, container_subnet
+from node.state.resources.allocations import Allocations
 from node.state.resources.ports import (
     ANY_ADDRESS,
     FIRST_CHOSEN_PORT,

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from node.model import Host
 from node.plan.leader.placement.filters import Filter
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 
 
 class HostScore(NamedTuple):

@@ -13,7 +13,7 @@ from typing import ClassVar, Literal, get_args
 from node.model import Host, LaunchConfig, Service, State
 from node.model.casing import lowercase
 from node.plan.leader.placement.filters import Filter, host_filters, shorten_name
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, key_of, path_of
 from node.state.rules.affinity import ON_HOST, RULE_PREFIX, is_global, split_rule
 from node.state.units import launches_of

@@ -30,8 +30,8 @@ from node.plan.leader.placement.ranking import HostScore, Ranking
 from node.plan.leader.placement.rules import ContainerAffinity, OnePerHost, affinity_rules
 from node.plan.leader.placement.volumes import HasVolumes, VolumePlanner
 from node.plan.tunnel_health import has_working_tunnel
-from node.state import Allocations
 from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, Subnet, parse_subnet
+from node.state.resources.allocations import Allocations
 from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.ports import HostPorts
 from node.state.resources.service_ports import ServicePorts

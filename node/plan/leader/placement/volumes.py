@@ -13,7 +13,7 @@ from itertools import chain, islice
 from node.model import Host, Service, State
 from node.plan.leader.placement.filters import Filter, host_filters
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 from node.state.resources.volume_index import VolumeIndex
 from node.state.resources.volume_needs import VolumeNeed, VolumeUnit
 from node.state.resources.volumes import folder_keys, overlapping_keys

@@ -15,8 +15,8 @@ from node.commands import AnyCommand, Batch, SingleCommand
 from node.model import DEFAULT_ENVIRONMENT_ID, Refused, State, Table
 from node.plan.leader.quotas.growth import growth_of, growths_of
 from node.plan.leader.quotas.usage import Growth, QuotaUsage, UsageTotals
-from node.state import MAX_RECENT
 from node.state.history import EVENT_BYTES, MAX_HISTORIES, MAX_TOTAL, MIN_EVENTS, NAME_BYTES
+from node.state.recent import MAX_RECENT
 from node.state.tables.audit import MAX_ROWS as MAX_AUDIT_ROWS, MAX_TEXT, MAX_WORD
 from node.state.tables.members import all_accounts
 

@@ -34,7 +34,7 @@ from node.model import (
     Table,
 )
 from node.plan.leader.quotas.weights import FREE_BYTES, weight_of
-from node.state import count_results
+from node.state.recent import count_results
 from node.state.units import launches_of
 
 ROWS_PER_STEP = 1024

@@ -15,7 +15,7 @@ from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.placement.explaining import compare, without_containers
 from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.placement.staying import AwaitedJobs, why_unit_pinned
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 from node.state.service_states import STEADY_STATES
 from node.steps import Steps
 

@@ -10,7 +10,7 @@ from node.auth.ring import MAX_RETIRED_KEYS, Ring, open_ring, ring_of
 from node.auth.sessions import SESSION_MS, account_of, cluster_session_counter, issue_session
 from node.capabilities.keys.plan import REMOVAL_DELAY, STEP_TIMEOUT, awaited_hosts, plan_key_rotation
 from node.model import ADMIN_ACCOUNT_ID, KeyRotation, Refused, State
-from node.state import apply
+from node.state.apply import apply
 from node.state.tables.members import live_account
 from node.state.txn import Txn
 from protocol.ids import NodeId

@@ -26,7 +26,7 @@ from node.model import DEFAULT_ENVIRONMENT_ID, Done, Registry, SealedSecret, Sta
 from node.model.sealing import open_copy, open_secret, seal_secret
 from node.model.secret_purposes import password_purpose
 from node.plan.host.secret_keys import MakeKey, Reseal, ShareKey, key_holders, plan_secrets, would_lose_secrets
-from node.state import apply
+from node.state.apply import apply
 from node.state.secrets import keys_of, living_seal_names, purpose_of, secrets_of
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId

@@ -5,7 +5,7 @@ import pytest
 from node.commands import RemoveStack, SingleCommand, UpdateHost, UpdateStack
 from node.model import State
 from node.plan.host.waking import WHOLE_STATE, Topic, changed_topics
-from node.state import apply
+from node.state.apply import apply
 from tests.fakes.states import carried_out, grown, node_id, with_service, with_stack
 
 

@@ -28,7 +28,8 @@ from node.model import Drain, State
 from node.plan.leader import rounds
 from node.plan.leader.rounds import ClusterView, Planner
 from node.plan.leader.services.lifecycle import CANNOT_PLAN
-from node.state import Allocations, apply
+from node.state.apply import apply
+from node.state.resources.allocations import Allocations
 from node.state.rules.configs import MAX_PORTS
 from tests.fakes.invariants import contents
 from tests.fakes.planning import plan

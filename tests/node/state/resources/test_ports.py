@@ -19,7 +19,7 @@ from node.commands import (
 )
 from node.consensus.output_order import APPLY_BYTES_PER_STEP
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, ContainerStatus, LaunchConfig, PortBinding, RefusedError
-from node.state import apply_proposals, rehearse
+from node.state.apply import apply_proposals, rehearse
 from node.state.indexes import indexes_of
 from node.state.resources.ports import (
     FIRST_CHOSEN_PORT,

@@ -18,7 +18,7 @@ from node.commands import (
 )
 from node.model import HostFacts, Refused, State
 from node.plan.leader.rounds import ClusterView, Planner
-from node.state import apply
+from node.state.apply import apply
 from node.state.resources.reservations import ResourceAmounts, capacity_of, reserved_on
 from tests.fakes.states import carried_out, done, launch, with_service
 from tests.node.plan.leader.placement.test_scheduler import chosen, container, refused

@@ -4,7 +4,7 @@ import pytest
 
 from node.commands import CreateContainer, CreateService
 from node.model import LaunchConfig, Refused, RefusedError
-from node.state import apply
+from node.state.apply import apply
 from node.state.rules.configs import check_ports
 from node.state.rules.engine import DNS_LABEL, check_for_engine
 from node.state.rules.published import mapping_text

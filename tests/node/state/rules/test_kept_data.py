@@ -6,7 +6,7 @@ import pytest
 
 from node import commands as c
 from node.model import Refused, Sidekick, StackFiles, State
-from node.state import apply
+from node.state.apply import apply
 from tests.fakes.states import launch, with_service
 from tests.node.plan.leader.placement.test_volumes import after, written
 from tests.node.plan.leader.services.test_lifecycle import shop

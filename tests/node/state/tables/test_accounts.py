@@ -9,7 +9,8 @@ from node import commands as c
 from node.auth.sessions import SESSION_MS, Session, account_of
 from node.commands import AnyCommand
 from node.model import ExternalIdentity, MemberRole, Refused, State
-from node.state import apply, decode_state, encode_state
+from node.state.apply import apply
+from node.state.codec import decode_state, encode_state
 from node.state.tables.accounts import MAX_PREFERENCES, MAX_REVOKED_SESSIONS, PROVIDER_SETTING
 from node.state.tables.members import all_accounts, find_account, is_member, roles_in
 from tests.fakes.states import done, found

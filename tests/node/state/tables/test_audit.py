@@ -6,7 +6,7 @@ import pytest
 
 from node.commands import RecordAudit
 from node.model import AuditEntry, Refused, State
-from node.state import apply
+from node.state.apply import apply
 from node.state.tables.audit import MAX_REFUSED, MAX_ROWS, MAX_TEXT, MAX_UNAUTHENTICATED, fair_share_limit
 from tests.fakes.states import found, grown, node_id
 

@@ -20,7 +20,8 @@ from node.commands import (
     UpdateEnvironment,
 )
 from node.model import Container, ContainerStatus, LaunchConfig, PortBinding, Refused, State
-from node.state import Allocations, apply
+from node.state.apply import apply
+from node.state.resources.allocations import Allocations
 from tests.fakes.invariants import contents
 from tests.fakes.states import admit, carried_out, done, grown, launch, node_id, with_service, with_stack
 

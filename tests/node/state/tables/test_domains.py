@@ -20,7 +20,7 @@ from node.model import (
 )
 from node.plan.leader.built_in_balancers import GRACE_MS
 from node.plan.leader.rounds import Planner
-from node.state import apply
+from node.state.apply import apply
 from node.state.rules.domains import MAX_DOMAINS
 from node.state.tables.domains import MAX_ENVIRONMENT_DOMAINS
 from node.state.traffic.domains import BUILT_IN_STACK, domain_rules, format_domain, is_built_in_balancer, parse_domain

@@ -8,7 +8,7 @@ from hypothesis import given, settings, strategies as st
 
 from node.commands import HealthVerdict, MarkHostDown, ReportHealth
 from node.model import Container, ContainerStatus, EngineHealth, HealthCheck, Refused, State
-from node.state import apply
+from node.state.apply import apply
 from node.state.tables.health import (
     MAX_REASON_CHARS,
     MAX_VERDICTS,

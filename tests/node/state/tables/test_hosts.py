@@ -15,7 +15,7 @@ from node.commands import (
     UpdateHost,
 )
 from node.model import HostFacts, Refused, State
-from node.state import apply
+from node.state.apply import apply
 from protocol.raft.messages import MAX_LEARNERS
 from tests.fakes.states import admit, carried_out, done, found, grown, node_id, only_host
 from tests.node.state.tables.test_containers import filled

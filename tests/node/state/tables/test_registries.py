@@ -21,7 +21,7 @@ from node.commands import (
     UpdateRegistryCredential,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID, Refused, SealedSecret, State
-from node.state import apply
+from node.state.apply import apply
 from node.state.tables.registries import MAX_CERTIFICATES, MAX_CREDENTIALS, MAX_REGISTRIES
 from tests.fakes.states import done, grown, launch, with_stack
 from tests.node.state.tables.test_containers import standalone

@@ -25,7 +25,7 @@ from node.commands import (
     UpdateStack,
 )
 from node.model import Refused, State, WantedLink
-from node.state import apply
+from node.state.apply import apply
 from node.state.service_kinds import NO_LAUNCH
 from tests.fakes.states import admit, done, grown, launch, with_service, with_stack
 

@@ -9,7 +9,7 @@ from node import commands as c
 from node.capabilities.volumes.plan.backups import last_backups
 from node.model import Confinement, Container, RefusedError, State
 from node.plan.leader.placement.arrival import check_arrival
-from node.state import apply
+from node.state.apply import apply
 from node.state.resources.migration_groups import MAX_GROUP_VOLUMES, migration_groups_on
 from node.state.tables.volume_moves import MAX_MOVES
 from node.steps import finish

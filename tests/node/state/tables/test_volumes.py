@@ -12,7 +12,7 @@ from node.capabilities.volumes.plan.search import search_commands, wanted_names
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, State
 from node.plan.leader.rounds import ClusterView
 from node.ports import EngineVolume
-from node.state import apply
+from node.state.apply import apply
 from node.steps import finish
 from tests.fakes.planning import plan
 from tests.fakes.states import done, node_id

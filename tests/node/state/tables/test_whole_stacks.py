@@ -7,7 +7,7 @@ import pytest
 from node.commands import CreateStack, StackService
 from node.model import DEFAULT_ENVIRONMENT_ID, Refused
 from node.plan.leader.quotas.growth import LINK_BYTES, growths_of
-from node.state import apply
+from node.state.apply import apply
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 
 

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from node.commands import RemoveService, UpdateService, UpgradeService
 from node.model import LaunchConfig, Refused, Sidekick, State
-from node.state import apply
+from node.state.apply import apply
 from node.state.service_kinds import NO_LAUNCH
 from node.state.traffic.vips import MAX_VIPS
 from tests.fakes.states import done, launch, with_service

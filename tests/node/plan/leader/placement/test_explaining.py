@@ -11,7 +11,8 @@ from node.model import State
 from node.plan.leader.placement.explaining import MAX_EXPLAINED, Explanation, explain
 from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.services.balancing import find_moves
-from node.state import Allocations, apply
+from node.state.apply import apply
+from node.state.resources.allocations import Allocations
 from node.state.rules.affinity import RULE_PREFIX
 from node.steps import finish
 from tests.fakes.crowds import STEP, full_cluster, timed

@@ -10,7 +10,7 @@ from hypothesis import given, settings, strategies as st
 from node.commands import Placement, UpdateHost
 from node.model import Container, ContainerStatus, Host, PortBinding, State
 from node.plan.leader.placement.scheduler import Scheduler
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.placement.test_scheduler import chosen, container
 

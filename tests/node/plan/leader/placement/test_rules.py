@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from node.commands import UpdateHost, UpdateService
 from node.model import Container, LaunchConfig, State
 from node.plan.leader.placement.scheduler import Unschedulable, place
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 from node.state.rules.affinity import RULE_PREFIX
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.placement.test_scheduler import chosen, container, refused

@@ -18,7 +18,8 @@ from node.model import Container, EngineProblem, HostFacts, LaunchConfig, PortBi
 from node.model.local_images import local_reference
 from node.plan.leader.placement.filters import MAX_ON_HOST
 from node.plan.leader.placement.scheduler import Unschedulable, place
-from node.state import Allocations, apply
+from node.state.apply import apply
+from node.state.resources.allocations import Allocations
 from node.state.resources.ports import FIRST_CHOSEN_PORT, LAST_PORT
 from node.state.rules.configs import MAX_PORTS
 from tests.fakes.states import done, grown, launch, node_id, with_stack

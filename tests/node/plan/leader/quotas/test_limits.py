@@ -16,7 +16,8 @@ from node.plan.leader.quotas.growth import ESTIMATES, ROW_BYTES, growth_of
 from node.plan.leader.quotas.limits import DEFAULT_QUOTAS, MIB, SETTING, Quotas, alarms, largest_state, reserve_quota
 from node.plan.leader.quotas.usage import HEADROOM, ROWS_PER_STEP, Growth, QuotaUsage, growth_of_row
 from node.plan.leader.rounds import ClusterView, Planner
-from node.state import apply, apply_proposals, encode_state
+from node.state.apply import apply, apply_proposals
+from node.state.codec import encode_state
 from protocol.raft.messages import MAX_SNAPSHOT_BYTES
 from tests.fakes.planning import plan
 from tests.fakes.quotas import JudgingLeader

@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, given, settings, strategies as st
 from node.commands import Command, DrainHost, MoveContainer, SetHostState, UpdateHost, UpdateService
 from node.model import Service
 from node.plan.leader.services.balancing import BALANCE_LABEL, STEADY_MS, Move, find_moves
-from node.state import Allocations
+from node.state.resources.allocations import Allocations
 from node.state.resources.volumes import MOVE_LABEL
 from node.steps import finish
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe

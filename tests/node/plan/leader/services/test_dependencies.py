@@ -19,7 +19,7 @@ from node.model import ContainerStatus, Sidekick, State
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import AgentMemory
 from node.plan.leader.rounds import Planner
-from node.state import apply
+from node.state.apply import apply
 from node.state.jobs import START_ONCE
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done, launch, with_service

@@ -17,7 +17,7 @@ from node.commands import (
     UpgradeService,
 )
 from node.model import Container, VolumeOptions
-from node.state import apply
+from node.state.apply import apply
 from node.state.jobs import START_ONCE
 from node.state.resources.volumes import SHARED_SETTING
 from node.state.rules.affinity import GLOBAL_LABEL

@@ -25,7 +25,7 @@ from node.commands import (
     UpgradeToService,
 )
 from node.model import Container, LaunchConfig, Sidekick
-from node.state import apply
+from node.state.apply import apply
 from tests.fakes.states import launch, with_service
 from tests.node.plan.leader.services.test_lifecycle import live, planned, settled, shop
 from tests.node.plan.leader.services.test_moving import modern, without_h1

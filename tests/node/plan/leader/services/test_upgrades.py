@@ -36,7 +36,7 @@ from node.commands import (
 from node.model import Container, ContainerStatus, Done, HealthCheck, State
 from node.plan.leader.rounds import ClusterView, Planner
 from node.plan.leader.services.failed_upgrades import STUCK_MS
-from node.state import apply
+from node.state.apply import apply
 from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.affinity import RULE_PREFIX
 from tests.fakes.planning import plan
