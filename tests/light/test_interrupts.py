@@ -1,5 +1,6 @@
 """Ctrl-C at any moment: the cluster stays consistent, and the words say what was and what was not done."""
 
+import re
 import signal
 import subprocess
 import sys
@@ -39,7 +40,10 @@ def wait_for_end(process: subprocess.Popen[bytes]) -> tuple[bytes, bytes]:
 
 def is_worded(ran: Ran) -> bool:
     """Whether it ended in words of ours; Python reports, or loses, one that comes before our code is read."""
-    is_ours = ", in main\n" in ran.err and "from node.cli.root import run" not in ran.err
+    # Not all of the checkout: the virtual environment is in it, too.
+    frames = set(re.findall(rf'File "{re.escape(str(ROOT))}/node/(\S+)", line \d+, in (\S+)', ran.err))
+    before_main = {("__main__.py", "<module>"), ("cli/__init__.py", "<module>")}
+    is_ours = frames - before_main and "from node.cli.root import run" not in ran.err
     return "Traceback" not in ran.err or not is_ours or "Exception ignored in" in ran.err
 
 
