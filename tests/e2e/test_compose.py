@@ -55,7 +55,8 @@ def test_file_runs_gets_a_new_secret_and_comes_back_from_a_bad_upgrade(blog: Clu
     before = blog.find("blog_web_1")["id"]
     failed = compose(blog, "up -d --upgrade", "WEB=echo boom; exit 3", check=False)
     assert failed.returncode == 1
-    assert all(each in failed.stderr for each in ("service web does not keep running", "boom", "--rollback"))
+    assert all(each in failed.stderr for each in ("has crashed with exit code 3", "boom", "rolled back to release 1"))
+    assert blog.find("blog_web_1")["id"] == before
     compose(blog, "up -d --rollback")
     assert blog.find("blog_web_1")["id"] == before
     compose(blog, "diff")
