@@ -128,12 +128,12 @@ def test_bad_deployments_cost_one_container_at_most_and_the_mended_file_goes_for
     try:
         assert up("").returncode == 0
         before = running(cluster)
-        assert "exited with code 7" in fails("MIGRATE=sleep 3; exit 7", "WEB=exec sleep 1002")
+        assert "exit code 7" in fails("MIGRATE=sleep 3; exit 7", "WEB=exec sleep 1002")
         assert running(cluster) == before
         assert "rolled back" in fails("WEB=sleep 3; exit 1", "MONITOR=1m", "FAILURE=rollback")
         assert running(cluster) == before
-        assert "does not keep running" in fails("WEB=exit 3", "MONITOR=1m")
-        assert before.items() & running(cluster).items()
+        assert "has crashed with exit code 3" in fails("WEB=exit 3", "MONITOR=1m")
+        assert running(cluster) == before
         mended = up("--upgrade", "WEB=exec sleep 1003")
         assert mended.returncode == 0, mended.stderr
         assert sorted(running(cluster)) == [*BOXES]

@@ -32,7 +32,7 @@ MAX_INLINE_BYTES = 256 * 1024
 """Most bytes of secrets and files in one spec. The others are stored beforehand, as images are."""
 SERVICES_PER_PART = 10
 _NOT_WATCHED = frozenset({"confirm", "remove"})
-_ANNOUNCED = {"upgrade": "Upgrading {}", "remove": "Removing service {}", "create": "Creating service {}"}
+_ANNOUNCED = {"upgrade": "Upgrading {}", "remove": "Removing service {}"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +128,7 @@ class Planned:
             report.warn(warning)
 
     def _describe(self, row: Json, *, is_new: bool) -> Iterator[str]:
-        """Yield a line for each change that the cluster has accepted."""
+        """Yield a line for each change that the cluster has accepted, except those of services that exist."""
         if is_new:
             yield f"Creating stack {row['name']}"
         if is_new and row["isolated"]:
@@ -138,8 +138,8 @@ class Planned:
                 yield f"{'Isolating' if row['isolated'] else 'Ending the isolation of'} stack {row['name']}"
             elif each.kind == "secret":
                 yield f"{'Creating' if 'create' in each.steps else 'Updating'} secret {each.name}"
-            else:
-                yield from _describe_steps(each)
+            elif "create" in each.steps:
+                yield f"Creating service {each.name}"
 
     def release(self) -> None:
         """Apply the plan as one release, and wait until all its services serve."""
@@ -161,6 +161,8 @@ class Planned:
         report.legacy(f"Project [{stack.name}]: Starting project")
         for name in self.names:
             report.legacy(deployment.event(name, "Starting"))
+        for line in (line for each in self.entries if each.kind == "service" for line in _describe_steps(each)):
+            report.info(line)
         release = follow_release(stack.session, stack.row or {}, key) if key else None
         # The cluster has judged only what the release changes.
         others = [each for each in self.entries if each.kind == "service" and each.steps.keys() <= _NOT_WATCHED]
@@ -176,7 +178,8 @@ class Planned:
         for each in self.entries:
             self._warn_of_jobs(each)
         self._report_crashes({each.name for each in others if not each.steps}, has_released=release is not None)
-        report.info(describe_release(stack.row or {}, release) if release else f"stack {stack.name} is up to date")
+        outcome = describe_release(stack.row or {}, release) if release else f"stack {stack.name} is up to date"
+        (report.info if report.is_plain else report.debug)(outcome)
         for name in self.names:
             report.legacy(deployment.event(name, "Started"))
         report.legacy(f"Project [{stack.name}]: Project started")

@@ -75,18 +75,16 @@ def running(served: Served) -> set[int]:
 def test_up_starts_services_in_the_order_of_their_links_and_a_second_changes_nothing(
     compose: Compose, served: Served
 ) -> None:
-    def starting(release: str) -> list[str]:
-        before = ["Project [shop]: Starting project", "[0/2] [web]: Starting", "[0/2] [my-db]: Starting"]
-        after = ["[1/2] [web]: Started", "[2/2] [my-db]: Started", "Project [shop]: Project started"]
-        return [f"INFO {each}" for each in (*before, release, *after)]
-
+    before = ["Project [shop]: Starting project", "[0/2] [web]: Starting", "[0/2] [my-db]: Starting"]
+    after = ["[1/2] [web]: Started", "[2/2] [my-db]: Started", "Project [shop]: Project started"]
+    starting = [f"INFO {each}" for each in before + after]
     creating = ["INFO Creating stack shop", "INFO Creating service web", "INFO Creating service my-db"]
-    assert lines(compose("up -d")) == creating + starting("release 1 of shop is serving")
+    assert lines(compose("up -d")) == creating + starting
     db, web = served.replica.state.containers.values()
     assert (db.name, db.created < web.created) == ("shop_my-db_1", True)
     before = services(served)
     assert states(served) == {"web": "active", "my-db": "active"}
-    assert lines(compose("up -d --upgrade")) == starting("stack shop is up to date")
+    assert lines(compose("up -d --upgrade")) == starting
     assert services(served) == before
 
 
