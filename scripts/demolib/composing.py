@@ -14,12 +14,13 @@ STACK, SERVICE = "memcached-app-stack", "memcached-service"
 def compose(stage: Stage, stack: str, file: str, words: str) -> list[str]:
     """Run a command with a key against h2, as from a laptop; return its lines without their seconds.
 
-    Lines of progress, which only a slow machine prints, are left out.
+    Lines of progress, which depend on the machine's speed, are left out.
     """
     access, _, secret = stage.notes["dev key"].partition(":")
     reach = f"--url {stage.world.url('h2')} --access-key {access} --secret-key {secret}"
     said = stage.run("h1", f"node compose {reach} -p {stack} -f {shlex.quote(str(FILES / file))} {words} 2>&1")
-    return [re.sub(r"\[\d{4}\]", "", line) for line in said.splitlines() if "containers run" not in line]
+    lines = (line for line in said.splitlines() if "containers run" not in line and not line.startswith(" Service "))
+    return [re.sub(r"\[\d{4}\]", "", line) for line in lines]
 
 
 def expect_up(stage: Stage, lines: list[str], stack: str, service: str, *between: str) -> None:
