@@ -151,7 +151,8 @@ def test_clone_by_a_one_off_or_an_upgrade_does_not_start(database: Database) -> 
     create = f"node service create clone/copy {SERVER['image']} -v clone_data:/var/lib/postgresql/data"
     create += " -e POSTGRES_HOST_AUTH_METHOD=trust -e PGUSER=postgres"
     assert_refused_as_twin(database.cluster.lab.exec("h1", create.split(), check=False, timeout=30))
-    assert database.servers() == ["db"]
+    assert database.servers() == ["db", "other"]
+    assert database.compose("exec -T other cat /proc/1/comm", db=SERVER, other=SERVER).stdout == "sleep\n"
 
 
 def test_rename_and_start_first_upgrade_stop_the_old_server_first(cluster: Cluster, database: Database) -> None:
