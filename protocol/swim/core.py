@@ -46,6 +46,8 @@ from protocol.swim.probe import Outgoing, Prober, Watched
 from protocol.swim.sync import GossipJoin, encode_table
 from protocol.swim.timing import SwimTiming
 
+SYNCS_WITH_MANAGERS: Final = 32
+"""About this many workers of an environment choose a manager for their sync in each interval."""
 ACCUSERS_PER_TICK: Final = 4
 """Average number of members that tell a suspect of the suspicion in each gossip interval."""
 SECOND_OPINIONS: Final = 4
@@ -322,10 +324,17 @@ class Swim:
         if now >= self._sync_at:
             self._sync_at = now + self._timing.sync_interval * (0.5 + self._rng.random())
             self._group.forget_overdue(now)
-            self._sync_with(self._group.table.others())
+            self._sync_with(self._sync_peers())
         if now >= self._reconnect_at:
             self._reconnect_at = now + self._timing.reconnect_interval * (0.5 + self._rng.random())
             self._sync_with([row for row in self._group.table.gone() if row.state is MemberState.DEAD])
+
+    def _sync_peers(self) -> Sequence[GossipMember]:
+        """Only a manager's word about managers counts, so a worker prefers these, as far as they can bear the load."""
+        others, workers = self._group.table.others(), self._workers()
+        if self.me in workers and self._rng.random() * len(others) < SYNCS_WITH_MANAGERS:
+            return [row for row in others if row.node not in workers] or others
+        return others
 
     def _sync_with(self, candidates: Sequence[GossipMember]) -> None:
         if candidates:

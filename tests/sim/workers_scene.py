@@ -175,7 +175,7 @@ class LyingInGossip:
 
     def run(self) -> None:
         cluster, liar = self.cluster, self.cluster.hosts[-1]
-        cluster.settle(4 * cluster.timing.sync_interval)
+        cluster.settle()
         began, numbers = cluster.now, {host.number for host in self.outside}
         while cluster.now < began + LYING:
             for host in self.outside:
@@ -188,7 +188,7 @@ class LyingInGossip:
         assert not wrong, f"a worker's gossip about others counts: {wrong[0]}"
         assert not any(isinstance(each, MemberJoined) for each in heard)
         cluster.kill(next(host for host in self.outside if host.node in cluster.workers))
-        cluster.settle(4 * cluster.timing.sync_interval)
+        cluster.settle()
 
     def _claim(self) -> gossip.Message:
         rng, about = self.rng, self.rng.choice(self.outside)
