@@ -709,6 +709,10 @@ class Replica(Protocol):
         """The state as applied on this node: an immutable value, replaced by each change."""
 
     @property
+    def stored_state(self) -> State:
+        """The same state as the log has it, with its private texts sealed (node.state.texts)."""
+
+    @property
     def applied_index(self) -> Index:
         """The last log entry that `state` includes."""
 

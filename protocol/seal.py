@@ -16,7 +16,7 @@ from typing import Final
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM, AESSIV, ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
@@ -138,6 +138,23 @@ def open_stored(keys: Iterable[bytes], blob: bytes, *, context: bytes) -> bytes:
         return AESGCM(key).decrypt(nonce, blob[1 + KEY_ID_BYTES + NONCE_BYTES :], header + context)
     except InvalidTag:
         raise AuthenticityError("this secret was altered, or sealed for another purpose") from None
+
+
+class DeterministicCipher:
+    """AES-256-SIV (RFC 5297) under keys that are derived from `key` for `purpose`: equal input gives equal output."""
+
+    def __init__(self, key: bytes, purpose: bytes) -> None:
+        self._cipher = AESSIV(derive_key(key, purpose + b": authenticate") + derive_key(key, purpose + b": encrypt"))
+
+    def seal(self, plaintext: bytes) -> bytes:
+        return self._cipher.encrypt(plaintext, None)
+
+    def open(self, box: bytes) -> bytes:
+        """Decrypt the output of `seal`, or raise AuthenticityError."""
+        try:
+            return self._cipher.decrypt(box, None)
+        except InvalidTag:
+            raise AuthenticityError("this text was altered, or sealed with another key") from None
 
 
 def new_private_key(entropy: bytes) -> bytes:

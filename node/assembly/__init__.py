@@ -37,6 +37,7 @@ from node.capabilities.keys.ca_rotator import CaRotator
 from node.capabilities.keys.key_rotator import KeyRotator
 from node.capabilities.keys.secret_comparer import SecretComparer
 from node.capabilities.keys.secret_keys import KeyDistributor
+from node.capabilities.keys.text_resealer import TextResealer
 from node.capabilities.metadata.server import MetadataServer
 from node.capabilities.redeploys.redeployer import Redeployer
 from node.capabilities.self_upgrade.archive_store import UpgradeStore
@@ -117,6 +118,7 @@ class Node:
             Part("first state", base.join_cluster),  # All parts below start with a state.
             self._membership.admission.part,
             self._leader_loop.part,
+            TextResealer(base.consensus, base.keys.text_cipher).part,
             *self._list_container_parts(),
             *self._list_cluster_parts(addresses),
             *self._list_api_parts(),

@@ -146,6 +146,7 @@ class BaseParts:
             before_part=self.later.claim,
             keep_old=partial(back_up_log, folder.log_file),
             fold=adapters.fold,
+            cipher_of=self.keys.text_cipher,
         )
 
     @property

@@ -77,6 +77,10 @@ class Ring:
     """Retired signing keys, newest first, each with its expiry time in milliseconds since the epoch."""
     issuing: bytes = b""
     """The key for the API keys of containers and deployments since a demotion; before any, that is `first`."""
+    sealing: tuple[bytes, ...] = ()
+    """The keys for private texts that demotions have added after `first`."""
+    workers_of: int | None = None
+    """The environment whose workers have this ring; None for that of the managers."""
 
     @property
     def lasting(self) -> bytes:
@@ -88,7 +92,8 @@ class Ring:
         newest, previous, first, issuing = (
             key_of_workers(each, environment_id) for each in (self.newest, self.previous, self.first, self.lasting)
         )
-        return Ring(newest, previous, first, issuing=issuing)
+        sealing = tuple(key_of_workers(each, environment_id) for each in self.sealing)
+        return Ring(newest, previous, first, issuing=issuing, sealing=sealing, workers_of=environment_id)
 
     def gossip(self, step: KeyStep) -> Keyring:
         """Return the keys with which gossip sends and receives during a step of the rotation.
@@ -101,16 +106,17 @@ class Ring:
             return Keyring(self.previous, (self.newest,))
         return Keyring(self.newest, (self.previous,) if step == "use" else ())
 
-    def rotate(self, rng: Random, now_ms: int, *, ends_sessions: bool, ends_api_keys: bool = False) -> Ring:
+    def rotate(self, rng: Random, now_ms: int, *, ends_sessions: bool, after_demotion: bool = False) -> Ring:
         """Return the ring with a new gossip key; `rng` must be a SystemRandom.
 
-        With `ends_sessions`, all earlier signing keys are dropped, which logs everybody out. With `ends_api_keys`,
-        containers and deployments get new API keys.
+        With `ends_sessions`, all earlier signing keys are dropped, which logs everybody out. With `after_demotion`,
+        containers and deployments get new API keys, and private texts a new key.
         """
         latest = (derive_key(self.newest, SIGNING), now_ms + SESSION_MS + MAX_AHEAD_MS)
         fading = () if ends_sessions else (latest, *(each for each in self.fading if now_ms < each[1]))
-        issuing = rng.randbytes(KEY_BYTES) if ends_api_keys else self.issuing
-        return Ring(rng.randbytes(KEY_BYTES), self.newest, self.first, fading[:MAX_RETIRED_KEYS], issuing)
+        issuing = rng.randbytes(KEY_BYTES) if after_demotion else self.issuing
+        sealing = (*self.sealing, rng.randbytes(KEY_BYTES)) if after_demotion else self.sealing
+        return Ring(rng.randbytes(KEY_BYTES), self.newest, self.first, fading[:MAX_RETIRED_KEYS], issuing, sealing)
 
     def seal_box(self, rng: Random) -> bytes:
         """Return the whole ring, encrypted with a key derived from the newest key."""

@@ -7,7 +7,7 @@ one. In `use`, they send with the new one. In `done`, the old key is dropped.
 from typing import Literal
 
 from node.commands.command import Command
-from node.model import KeyCause, KeyStep
+from node.model import Change, KeyCause, KeyStep
 from protocol.ids import NodeId
 
 
@@ -53,3 +53,21 @@ class EndKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
     number: int
     step: KeyStep
+
+
+class ResealTexts(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Replace private texts of some rows by the same texts, sealed with the newest key: see node.state.texts."""
+
+    SUBMITTED_BY = "leader"
+
+    rows: tuple[Change, ...] = ()
+    texts: dict[bytes, str] = {}
+    """Each sealed text, by the digest of the one that it replaces."""
+
+
+class EndResealing(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Report that all private texts are sealed with the newest key of the rotation with this number."""
+
+    SUBMITTED_BY = "leader"
+
+    rotation: int

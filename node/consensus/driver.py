@@ -32,7 +32,7 @@ from node.consensus.local_replica import LocalReplica
 from node.consensus.log_copies import BackUpLog, LogCopies
 from node.consensus.output_order import durable_before, needs_write, split_sends
 from node.consensus.pause_detector import PauseDetector
-from node.consensus.ports import Storage, StoreFailedError, Transport as Transport
+from node.consensus.ports import CipherOf, Storage, StoreFailedError, Transport as Transport
 from node.consensus.proposals import SUBMIT, Proposals, Verdicts
 from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
 from node.consensus.state_machine import StateMachine
@@ -122,6 +122,7 @@ class Consensus(LocalReplica):
         before_part: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
         keep_old: BackUpLog = lambda occasion, saved, snapshot: None,
         fold: Fold | None = None,
+        cipher_of: CipherOf | None = None,
     ) -> None:
         """`before_part` is awaited once, with the state from the disk, before this node sends or answers anything."""
         self._me, self._on_unreadable, self._before_part = me, on_unreadable, before_part
@@ -132,7 +133,7 @@ class Consensus(LocalReplica):
         self._inbox, self._steps_without_timer = Inbox(), 0
         self._notifier, self._pauses = CommitNotifier(), PauseDetector(self._timing.heartbeat_interval)
         self._calls: list[Callable[[Raft, float], None]] = []
-        self._machine = machine = self._make_machine(offload, fold)
+        self._machine = machine = self._make_machine(offload, fold, cipher_of)
         self._context = ConsensusContext(me, transport, machine, members, self._call, self._timing.heartbeat_interval)
         self.fence = GenerationFence(self._context.state)
         self._proposals: Proposals = Proposals(
@@ -145,6 +146,7 @@ class Consensus(LocalReplica):
             rng=rng,
             retry_interval=self._timing.heartbeat_interval,
             validate=self._validate,
+            seal=lambda command: machine.seal(command, leads=self.leads_currently),
         )
         self._snapshots = Snapshots(
             self._context, storage, offload, now_ms, every=snapshot_every, guard=self.crash_loop
@@ -159,7 +161,7 @@ class Consensus(LocalReplica):
         self._stale_since: int | None = None
         self._disk, self._core, self._clocks = DiskFailureTracker(), CoreFailureTracker(), VoterClocks()
 
-    def _make_machine(self, offload: Offload, fold: Fold | None) -> StateMachine:
+    def _make_machine(self, offload: Offload, fold: Fold | None, cipher_of: CipherOf | None) -> StateMachine:
         return StateMachine(
             self.crash_loop,
             cut=lambda entries: self._group.state_check.cut(entries),
@@ -169,6 +171,7 @@ class Consensus(LocalReplica):
             offload=offload,
             fold=fold,
             before_barrier=lambda: self._copies.before_barrier(),
+            cipher_of=cipher_of,
         )
 
     @property

@@ -41,9 +41,11 @@ class LocalReplica:
 
     @property
     def state(self) -> State:
-        if self._machine.state is None:
-            raise Unavailable("this node has not received the cluster's state yet; try again in a moment")
-        return self._machine.state
+        return _received(self._machine.opened)
+
+    @property
+    def stored_state(self) -> State:
+        return _received(self._machine.state)
 
     @property
     def applied_index(self) -> Index:
@@ -142,3 +144,9 @@ class LocalReplica:
     async def wait_state(self) -> State:
         """Wait for the first state."""
         return await self._machine.wait_state()
+
+
+def _received(state: State | None) -> State:
+    if state is None:
+        raise Unavailable("this node has not received the cluster's state yet; try again in a moment")
+    return state

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from node.model import Change, State
 from node.peers.rpc import PeerClient
+from node.state.texts.cipher import TextCipher
 from node.store.errors import (
     CorruptStoreError as CorruptStoreError,
     DiskSpaceError as DiskSpaceError,
@@ -53,3 +54,7 @@ class Transport(PeerClient, Protocol):
 
 StateListener = Callable[[State, Sequence[Change]], None]
 """Gets each new state with the rows that changed.  After a snapshot there are no rows: read everything."""
+
+
+CipherOf = Callable[[State], TextCipher | None]
+"""Returns this host's keys for the private texts of a state, or None if it has none."""

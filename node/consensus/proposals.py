@@ -146,6 +146,8 @@ class Proposals:
     rng: Random
     retry_interval: float
     validate: ProposalValidator = lambda commands, at: commands
+    seal: Callable[[AnyCommand], AnyCommand | None] = lambda command: command
+    """Returns a command with its private texts sealed; None if the leader cannot do that yet."""
     result_of: Callable[[str], Result | None] = lambda proposal: None
     """Returns the result of a proposal that was applied here recently."""
     offered: list[QueuedProposal] = field(default_factory=list)
@@ -258,15 +260,15 @@ class Proposals:
     def _validated(self, offered: Sequence[QueuedProposal], at: int) -> list[QueuedProposal]:
         """Return the offers that may be proposed, and set `refusal` on the others."""
         sound = []
-        verdicts = self.validate({each.proposal: each.command for each in offered}, at)
+        sealed = {each.proposal: command for each in offered if (command := self.seal(each.command)) is not None}
+        verdicts = self.validate(sealed, at)
         for each in offered:
-            judged = verdicts[each.proposal]
+            judged = verdicts.get(each.proposal)
             if judged is None:
                 each.refusal = ProtocolError("the leader is new, and does not know yet what all hosts know")
                 continue
-            if not isinstance(judged, Refused):
-                each.command = judged
-            elif self.result_of(each.proposal) is None:
+            each.command = sealed[each.proposal] if isinstance(judged, Refused) else judged
+            if isinstance(judged, Refused) and self.result_of(each.proposal) is None:
                 each.refusal = ChangeRefusedError(judged)
                 continue
             # A change that took effect before is proposed again: its caller then gets the first result.
@@ -365,7 +367,8 @@ class Proposals:
 def _check_entry(entry: bytes) -> ProtocolError | None:
     """Return why these bytes may not enter the log.  An entry that no replica can read would stop them all."""
     if len(entry) > MAX_ENTRY_BYTES:
-        return DecodeError(f"the change is {render_size(len(entry))}, more than a log entry holds")
+        why = f"the change is {render_size(len(entry))} with its variables sealed, more than a log entry holds"
+        return ChangeRefusedError(Refused("MaxLengthExceeded", f"{why}: change fewer services at once"))
     try:
         decode_proposal(entry)
     except UNREADABLE as error:

@@ -172,7 +172,8 @@ class Snapshots:
         """Start to make a snapshot in the background if one is due."""
         applied = self.context.machine.index
         is_due = applied >= self.index + self.every or self.context.machine.applied_bytes >= self._bytes + EVERY_BYTES
-        if (is_due or self.context.machine.barrier > self.index) and not self._is_begun:
+        is_due |= max(self.context.machine.barrier, self.context.machine.resealed) > self.index
+        if is_due and not self._is_begun:
             self._is_begun = True
             nursery.start_soon(self._make_due, supervisor)
 
@@ -224,14 +225,15 @@ class Snapshots:
             meta = raft.snapshot_meta(index)
             encoded = await self.encode()
             await self.storage.save_snapshot(Snapshot(meta, encoded))
+            drops_all = self.index < machine.resealed <= index  # No new worker may get those entries.
             self.index, self._bytes, self.made_at = index, size, self.now_ms()
             self._limit.note_made()
-        self.context.call(lambda raft, now: self._note_made(raft, meta, now))
+        self.context.call(lambda raft, now: self._note_made(raft, meta, now, drops_all=drops_all))
         log.info("made a snapshot at index %d, %d bytes", index, len(encoded))
 
-    def _note_made(self, raft: Raft, meta: SnapshotMeta, now: float) -> None:
+    def _note_made(self, raft: Raft, meta: SnapshotMeta, now: float, *, drops_all: bool) -> None:
         if self.index == meta.index:  # Otherwise an installed snapshot has replaced it.
-            raft.handle_snapshot_made(meta, now)
+            raft.handle_snapshot_made(meta, now, drops_all=drops_all)
 
     def begin_loading(self, nursery: trio.Nursery, supervisor: Supervisor) -> None:
         """Load the latest snapshot for the core in the background; the core asks again until it has one."""

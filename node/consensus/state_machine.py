@@ -11,11 +11,11 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 import trio
 
-from node.commands import AnyCommand, InitCluster, MigrateState, Proposal, decode_proposal
+from node.commands import AnyCommand, EndResealing, InitCluster, MigrateState, Proposal, decode_proposal
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.output_order import next_apply_batch
-from node.consensus.ports import StateListener
+from node.consensus.ports import CipherOf, StateListener
 from node.consensus.proposals import UNREADABLE
 from node.consensus.quota_watch import QuotaWatch
 from node.migrations.cores import FoldError, ReleasedCores
@@ -29,6 +29,8 @@ from node.runtime.notify import notify
 from node.state.apply import FAULTY, Fault, apply_proposals, is_sweeping, rehearse
 from node.state.clock import next_time
 from node.state.indexes import Indexes
+from node.state.texts.cipher import has_texts, seal_command
+from node.state.texts.view import OpenView
 from node.state.txn import TOO_MUCH
 from protocol.ids import Index
 from protocol.raft.messages import Entry, EntryKind
@@ -37,7 +39,10 @@ log = logging.getLogger("corral.consensus")
 
 
 class StateMachine:
-    """Applies committed log entries.  `state` is the result up to `index`; None before any entry or snapshot."""
+    """Applies committed log entries.  `state` is the result up to `index`; None before any entry or snapshot.
+
+    `state` is as it is stored. Readers and listeners get `opened`, in which the private texts are open.
+    """
 
     def __init__(
         self,
@@ -50,6 +55,7 @@ class StateMachine:
         offload: Offload = trio.to_thread.run_sync,
         fold: Fold | None = None,
         before_barrier: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+        cipher_of: CipherOf | None = None,
     ) -> None:
         """`cut` shortens a batch, so that the state at a given index can be observed.
 
@@ -59,6 +65,8 @@ class StateMachine:
 
         `on_installed` is called with a state that has replaced the last one as a whole. `fold` applies entries
         of earlier formats. `before_barrier` is awaited after the last of them.
+
+        `cipher_of` returns this host's keys for the private texts of a state. Without it, no text is sealed.
         """
         self._on_installed = on_installed
         self._cores = ReleasedCores()
@@ -67,6 +75,10 @@ class StateMachine:
         """The snapshot that `state` is migrated from, while the log has an earlier format."""
         self.barrier = Index(0)
         """The index of the entry that has ended an earlier format in this run."""
+        self.resealed = Index(0)
+        """The index up to which the log may have texts that are plain, or sealed with an old key; else 0."""
+        self._cipher_of, self._view = cipher_of, OpenView()
+        self.opened: State | None = None
         self._cut, self._on_result, self._on_progress = cut, on_result, on_progress
         self._guard = guard
         self.state: State | None = None
@@ -80,7 +92,6 @@ class StateMachine:
         self._listeners: list[StateListener] = []
         self._last_at = 0
         self.quotas = QuotaWatch()
-        self.listen(self.quotas.note)
 
     def listen(self, listener: StateListener) -> None:
         """Call `listener` with each new state, in order; it must not block."""
@@ -88,9 +99,9 @@ class StateMachine:
 
     async def wait_state(self, since: State | None = None) -> State:
         """Wait until there is a state other than `since`, and return it. With None, any state will do."""
-        while self.state is None or self.state is since:
+        while self.opened is None or self.opened is since:
             await self._changed.wait()
-        return self.state
+        return self.opened
 
     def next_at(self, now_ms: int) -> int:
         """Return and record the timestamp for a new log entry, in epoch milliseconds.
@@ -100,6 +111,13 @@ class StateMachine:
         """
         self._last_at = next_time(self._last_at, now_ms)
         return self._last_at
+
+    def seal(self, command: AnyCommand, *, leads: bool) -> AnyCommand | None:
+        """Return a command as it may enter the log, or None for "not yet". `leads` is as in `validate`."""
+        if self._cipher_of is None or self.state is None or not has_texts(command):
+            return command
+        cipher = self._cipher_of(self.state)
+        return seal_command(cipher, self.state, command) if leads and cipher and cipher.workers_of is None else None
 
     def validate(
         self, commands: Mapping[str, AnyCommand], at: int, *, leads: bool
@@ -156,7 +174,7 @@ class StateMachine:
         self._guard.note_applied(index)
         self._last_at = state.last_at
         self._indexes = Indexes()
-        if self._replace(state):
+        if self._replace(state, None):
             self._notify(())
         self._on_progress()
         self._on_installed(state)
@@ -247,7 +265,9 @@ class StateMachine:
             self._note_fault(fault, next(index for index, proposal in read if proposal.id == fault.proposal))
         self.index = entries[-1].index
         self.applied_bytes += sum(len(entry.data) for entry in entries)
-        is_new = self._replace(applied.state)
+        if any(isinstance(each.command, EndResealing) for each in proposals):
+            self.resealed = self.index
+        is_new = self._replace(applied.state, applied.changes)
         # The callers that wait for results come first, and the listeners after them.
         for proposal, result in zip(proposals, applied.results, strict=True):
             self._on_result(proposal.id, result)
@@ -266,18 +286,20 @@ class StateMachine:
         self._last_fault = f"{type(fault.command).__name__} in entry {index}"
         log.error("%s changed nothing, here and on every host: %s", self._last_fault, trace_error(fault.error))
 
-    def _replace(self, state: State | None) -> bool:
-        """Set the state; return whether it is a new one."""
+    def _replace(self, state: State | None, changes: Sequence[Change] | None) -> bool:
+        """Set the state; return whether it is a new one. Without `changes`, any row may differ."""
         if state is None or state is self.state:
             return False
         self.state = state
+        self.opened = self._view.follow(state, self._cipher_of and self._cipher_of(state), changes)
         self._changed.set()
         self._changed = trio.Event()
         return True
 
     def _notify(self, changes: Sequence[Change]) -> None:
-        if self.state is not None:
-            notify(self._listeners, self.state, changes)
+        if self.state is not None and self.opened is not None:
+            notify((self.quotas.note,), self.state, changes)
+            notify(self._listeners, self.opened, changes)
 
 
 def _split_at_barrier(entries: Sequence[Entry]) -> tuple[Sequence[Entry], list[Entry]]:

@@ -20,7 +20,13 @@ from node.auth.container_keys import container_secret
 from node.capabilities.balancers.counters import BalancerCounters
 from node.capabilities.balancers.part import Balancers
 from node.capabilities.images.builds import Fetch, name_of, open_login, pull_image, resolve
-from node.capabilities.keys.secret_values import expand_launch, open_files, open_referenced, redacting_secrets
+from node.capabilities.keys.secret_values import (
+    check_opened,
+    expand_launch,
+    open_files,
+    open_referenced,
+    redacting_secrets,
+)
 from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.contents import check_data, report_inodes
 from node.capabilities.volumes.foreign import check_foreign_volumes
@@ -526,6 +532,8 @@ async def execute_action(
     before_start: BeforeStart | None = None,
 ) -> StepResult:
     """Execute one planned action, or raise EngineError.  `seal_private` decrypts registry passwords and secrets."""
+    if isinstance(action, Create):
+        check_opened(action.spec.launch)
     # Decrypt first: if that fails, the container keeps running with its old secrets.
     sealed = action.secrets if isinstance(action, Launch) else None
     values = await open_referenced(sealed, seal_private)

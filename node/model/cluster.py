@@ -50,6 +50,9 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     """The latest ones, oldest first."""
     restore: Restore | None = None
     key_rotation: KeyRotation | None = None
+    resealing: Literal["plain", "old key"] | None = None
+    """Why the leader has to seal private texts again (node.state.texts): an earlier release has stored them plain, or a
+    demoted host knows their key."""
     ca_rotation: CaRotation | None = None
     former_ca_holders: tuple[NodeId, ...] = ()
     """Nodes that may still know the current CA's private key, although their copy was dropped.

@@ -58,6 +58,7 @@ from node.state.tables import (
     redeploys as redeploys,
     registries as registries,
     releases as releases,
+    resealing as resealing,
     roles as roles,
     second_factors as second_factors,
     secret_files as secret_files,

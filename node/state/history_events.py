@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from node.commands import BindVolume, Command, ForgetVolume, RemoveHost
+from node.commands import BindVolume, Command, ForgetVolume, RemoveHost, ResealTexts
 from node.model import (
     Container,
     Host,
@@ -46,7 +46,7 @@ def note_history(txn: Txn, command: Command, since: Savepoint) -> None:
 
     `since` is the savepoint of the transaction `txn` from just before the command was applied.
     """
-    changed = txn.changed_since(since)
+    changed = () if isinstance(command, ResealTexts) else txn.changed_since(since)
     rows = [(old, new) for old, new in changed if type(new) in _NOTERS]
     if len(rows) > 1:
         # Handlers may write rows in the order of an index, which is another on each host.

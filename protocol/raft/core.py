@@ -7,6 +7,7 @@ from `rng`, and times are seconds on the driver's clock. Numbers like 6.4 are se
 """
 
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from math import inf
 from random import Random
 from typing import assert_never
@@ -371,11 +372,15 @@ class Raft:
         self._invite(peer, now)
         leadership.replace_state(peer, now)
 
-    def handle_snapshot_made(self, meta: SnapshotMeta, now: float) -> None:
-        """The driver has saved a snapshot (see `snapshot_meta`): drop the entries that it replaces."""
+    def handle_snapshot_made(self, meta: SnapshotMeta, now: float, *, drops_all: bool = False) -> None:
+        """The driver has saved a snapshot (see `snapshot_meta`): drop the entries that it replaces.
+
+        The last of them stay for slow followers, unless `drops_all` is set.
+        """
         if self.snapshot_index < meta.index <= self.applied_index:
             held = [index for sender in self._senders() if (index := sender.held_index()) is not None]
-            self._log.compact(meta, self._limits, min(held, default=None))
+            limits = replace(self._limits, keep_entries=0) if drops_all else self._limits
+            self._log.compact(meta, limits, min(held, default=None))
 
     def handle_snapshot_loaded(self, snapshot: Snapshot, now: float) -> None:
         """The driver has read its latest snapshot, which `load_snapshot` asked for."""

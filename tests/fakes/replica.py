@@ -49,6 +49,10 @@ class FakeReplica:
         return self._state
 
     @property
+    def stored_state(self):
+        return self.state
+
+    @property
     def applied_index(self) -> Index:
         return Index(len(self.submitted) + 1)
 

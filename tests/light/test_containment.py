@@ -20,7 +20,7 @@ from node import commands as c
 from node.auth.ring import SIGNING, ring_of
 from node.auth.sessions import cluster_session_counter, issue_session
 from node.consensus.proposals import SUBMIT
-from node.model import TABLES, host_of_node
+from node.model import CLUSTER_WIDE, TABLES, host_of_node
 from node.model.sealing import open_key
 from node.peers.credentials import TlsContexts
 from node.peers.link import Link, LinkHooks
@@ -29,8 +29,10 @@ from node.peers.senders import REQUESTS, STREAMS, Senders
 from node.peers.stream_ends import request_stream
 from node.state.apply import apply_proposal
 from node.state.codec import decode_state
-from node.state.secrets import secret_rows
+from node.state.secrets import keys_of, secret_rows
 from node.state.tables.members import find_account
+from node.state.texts.cipher import TextCipher
+from node.state.texts.places import TEXT_TABLES, owner_of, private_texts
 from node.store.identity import DataFolder
 from node.store.log import LogStore
 from protocol.errors import AuthenticityError
@@ -41,6 +43,7 @@ from protocol.swim import messages as gossip
 from scripts.lightlib.cluster import CLUSTER, LightCluster, LightNode, NotSoError, eventually
 from tests.sim.state_wishes import Wisher
 
+CANARY = "canary-of-production"
 DRAWS = 6
 """Commands of each kind."""
 REFUSALS = ("only managers", "only hosts of the environment")
@@ -50,7 +53,7 @@ def stored_state(node):
     """Return the state in the data folder of a stopped daemon."""
     with closing(LogStore(DataFolder(node.data).log_file, must_exist=True)) as store:
         (saved, _), snapshot = store.load(), store.load_snapshot()
-    state = snapshot and decode_state(snapshot.data)
+    state = snapshot and decode_state(snapshot.state)
     for entry in (each for each in saved.entries if each.kind is EntryKind.COMMAND):
         if snapshot is None or entry.index > snapshot.meta.index:
             state = apply_proposal(state, c.decode_proposal(entry.data)).state
@@ -81,6 +84,7 @@ class Intruder:
         self.link = Link(TlsContexts(key_and_certificate=folder.tls_file, ca_pem=self.identity.ca_pem), hooks)
         ring = ring_of(self.identity, self.state.cluster.key_rotation)
         found = {self.identity.gossip_key, self.identity.seal_private, ring.newest, ring.first, ring.lasting}
+        found |= set(ring.sealing)
         self.keys = sorted(found | {derive_key(each, SIGNING) for each in found})
 
     def cluster(self):
@@ -94,6 +98,13 @@ class Intruder:
                     open_key(self.identity.seal_private, self.state.environment_keys[row.secret.key_id])
                     opened.add(row.environment_id)
         return bool(opened) or self.identity.node in self.state.sealed_ca_keys
+
+    def opens_variables(self):
+        """Try each key in the folder, as a manager's and as a worker's, on the texts of other environments."""
+        ciphers = [TextCipher([key] * 2, scope) for key in self.keys for scope in (None, self.host.environment_id)]
+        rows = (row for table in TEXT_TABLES for row in getattr(self.state, table).values())
+        texts = [(owner_of(row), text) for row in rows for text in private_texts(row)]
+        return any(CANARY in each.open(owner, text) for owner, text in texts for each in ciphers)
 
     def logs_in(self):
         common = {"cluster_id": self.state.cluster.id, "session_id": "a" * 32, "now_ms": int(time.time() * 1000)}
@@ -187,6 +198,33 @@ def happens(condition):
         return False
 
 
+def deploy_canaries(post):
+    """Put a password into each kind of place that holds variables in the first environment."""
+    files = {"dockerCompose": f"web:\n  image: nginx\n  environment: [A={CANARY}, B=$B]\n"}
+    stack = post("projects/1a5/environments", {"name": "shop", "environment": {"B": CANARY}, **files})
+    launch = {"imageUuid": "docker:nginx", "environment": {"PASSWORD": CANARY}}
+    service = {"name": "db", "environmentId": stack["id"], "launchConfig": launch, "startOnCreate": True}
+    post("projects/1a5/services", service)
+    post("projects/1a5/containers", launch)
+
+
+def has_canary(node):
+    return any(CANARY.encode() in path.read_bytes() for path in node.data.rglob("*") if path.is_file())
+
+
+def stop_when(light, node, holds):
+    """Stop a daemon whose stored state meets a condition; that can be read only while it is stopped."""
+
+    def attempt():
+        light.stop(node)
+        if holds(stored_state(node)):
+            return True
+        light.start(node)
+        return None
+
+    eventually(attempt, f"{node.name} has stored what is awaited")
+
+
 def with_dev_host(light, role):
     """Make a cluster with secrets of its own and of its first environment, and a host in another."""
     first = light.found("--log-level", "info")
@@ -199,11 +237,40 @@ def with_dev_host(light, role):
 
     post("alertreceivers", {"name": "all", "url": "http://127.0.0.1:9/secret"})
     post("projects/1a5/secrets", {"name": "password", "value": b64encode(b"canary").decode()})
+    deploy_canaries(post)
     dev = post("projects", {"name": "dev"})["id"]
     own = light.join(token=post(f"projects/{dev}/registrationtokens", {"role": role})["token"])
-    time.sleep(2)  # The hosts share keys.
-    light.stop(own)
+    holders = 1 if role == "worker" else 2
+    stop_when(light, own, lambda state: state.audit_log and len(keys_of(state, CLUSTER_WIDE)[-1].copies) == holders)
+    assert not has_canary(own)
     return Intruder(first, admin, own)
+
+
+def test_workers_may_send_only_these():
+    """The other test takes the table's word for what is open."""
+    closed = (Senders.MANAGERS, Senders.MANAGER_CERTIFICATES)
+    requests = {Kind(kind).name: senders.name for kind, senders in REQUESTS.items() if senders not in closed}
+    streams = {kind.__name__: senders.name for kind, senders in STREAMS.items() if senders not in closed}
+    to_any_host = ("SUBMIT", "READ_INDEX", "RENEW", "CLAIM", "KEY_ROTATION", "PROBE", "PROBE_BRIDGE", "ARCHIVE")
+    assert requests | streams == {
+        **dict.fromkeys(("PREFLIGHT", "JOIN", "READMIT", "SEEN_FROM"), "HOSTS_AND_STRANGERS"),
+        **dict.fromkeys((*to_any_host, "ReachApi"), "HOSTS"),
+        **dict.fromkeys(("FIND_BUILDS", "SendImage", "ReceiveVolumes", "ReceiveSnapshot"), "SAME_ENVIRONMENT"),
+        **dict.fromkeys(("ORCHESTRATOR", "IMAGES", "FetchImage"), "MANAGERS_AND_ENVIRONMENT"),
+    }
+
+
+def test_demoted_host_opens_no_variable_of_another_environment(light: LightCluster) -> None:
+    intruder = with_dev_host(light, "manager")
+    leader, own, admin = intruder.leader, intruder.own, intruder.admin
+    light.start(own)
+    assert leader.ask("POST", f"/v1/hosts/1h{intruder.host.id}/?action=demote", headers=admin).status == 200
+    eventually(lambda: "are sealed with key 1" in leader.log() or None, "the variables are sealed again")
+    stop_when(light, own, lambda state: state.cluster.key_rotation.number and not state.cluster.resealing)
+
+    assert not Intruder(leader, admin, own).opens_variables()
+    services = leader.ask("GET", "/v1/projects/1a5/services?name=db", headers=admin).body["data"]
+    assert services[0]["launchConfig"]["environment"] == {"PASSWORD": CANARY}
 
 
 @pytest.mark.parametrize("role", ["worker", "manager"])
@@ -213,6 +280,7 @@ async def test_only_a_managers_folder_reaches_outside_its_environment(light: Lig
         await nursery.start(intruder.link.run, await trio.open_tcp_listeners(0, host="127.0.0.1"))
         reached = {
             "secrets": intruder.opens_secrets(),
+            "variables": intruder.opens_variables(),
             "sessions": intruder.logs_in(),
             "gossip": intruder.gossips(),
             "calls": await intruder.calls(),

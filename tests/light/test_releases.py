@@ -17,6 +17,7 @@ from scripts.buildlib.cores import RELEASES
 from scripts.lightlib.cluster import PATIENCE, ROOT, LightCluster, LightNode, Ran, eventually, run_node
 from scripts.lightlib.releases import PREVIOUS, install_on_system_python, unpack_commit
 from tests.light.conftest import picture, says
+from tests.light.test_containment import CANARY, deploy_canaries, has_canary, stored_state
 
 pytestmark = pytest.mark.tier(4)
 
@@ -137,6 +138,22 @@ def test_killed_cluster_of_each_release_goes_on(light: LightCluster, installed, 
     check_upgraded(light, before)
     assert services_before.items() <= services(nodes[0]).items()
     assert "before-h1" in run_node("stack", "ls", "--context", "old", variables=home).out
+
+
+def test_variables_of_an_earlier_release_are_sealed_before_a_worker_gets_them(light: LightCluster, installed) -> None:
+    node = light.found(release=installed(PREVIOUS))
+    deploy_canaries(lambda path, body: ask(node, "POST", f"/v1/{path}", body))
+    assert has_canary(node)
+    run_release(light, node, ROOT)
+    eventually(lambda: all_at(light, FEATURE_LEVEL), "the barrier is passed")
+    dev = ask(node, "POST", "/v1/projects", {"name": "dev"})["id"]
+
+    worker = light.join(token=ask(node, "POST", f"/v1/projects/{dev}/registrationtokens", {})["token"])
+
+    assert ask(worker, "GET", f"{SERVICES}?name=db")["data"][0]["launchConfig"]["environment"] == {"PASSWORD": CANARY}
+    light.stop(worker)
+    assert stored_state(worker).services
+    assert not has_canary(worker)
 
 
 def test_log_with_entries_of_three_formats_goes_on(light: LightCluster, installed) -> None:

@@ -260,6 +260,20 @@ BUGS: tuple[Bug, ...] = (
         CLUSTER,
     ),
     Bug(
+        "variables enter the log unsealed",
+        "node.state.texts.cipher",
+        "    return single(command)",
+        "    return command",
+        CLUSTER,
+    ),
+    Bug(
+        "a rotation loses the key of the variables",
+        "node.auth.ring",
+        "self.newest, self.first, fading",
+        "self.newest, self.newest, fading",
+        CLUSTER,
+    ),
+    Bug(
         "a new gossip key is used before all hosts have it",
         "node.capabilities.keys.plan",
         "awaited_hosts(state) and waited < STEP_TIMEOUT",

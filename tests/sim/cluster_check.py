@@ -22,6 +22,8 @@ from node.state.clock import MAX_BACK_MS
 from node.state.codec import state_digest
 from node.state.secrets import keys_of
 from node.state.service_states import STATE_TRAITS
+from node.state.texts.cipher import key_number
+from node.state.texts.places import private_texts
 from protocol.ids import Index, NodeId
 from protocol.raft.core import Raft
 from protocol.raft.messages import EntryKind
@@ -117,11 +119,19 @@ class Checker(Watcher):
         self._known.add(key)
         self._check_taken(state)
         check_invariants(state)
+        if host.life is not None:
+            self._check_sealed(host.life.consensus.stored_state, state)
         for row in state.containers.values():
             if row.desired != "running" or row.removed is not None or row.restarts_wanted:
                 self._given_up.add(row.uuid)
             if row.removed is None and row.seen.status == "running" and row.address:
                 self._ran.add((row.name.lower(), row.address))
+
+    def _check_sealed(self, stored: State, shown: State) -> None:
+        for row in (*stored.services.values(), *stored.containers.values()):
+            self.require(None not in map(key_number, private_texts(row)), f"{row.name} is stored with a plain variable")
+        for row in (*shown.services.values(), *shown.containers.values()):
+            self.require(set(map(key_number, private_texts(row))) <= {None}, f"a variable of {row.name} stays sealed")
 
     def _check_time(self, name: str, life: Life, at: int) -> None:
         """Judge a daemon's time by the committed entries since its last state: it may apply or skip many at once."""

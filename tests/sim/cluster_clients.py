@@ -143,6 +143,7 @@ class Client:
         launch = LaunchConfig(
             image_uuid=f"docker:image{self.rng.randint(1, 2)}",
             ports=self.rng.choice([(), (), (f"{port}:80",), ("80",)]),
+            environment={"PASSWORD": f"password of {name}"},
         )
         stack_id = self.rng.choice(self._stacks)
         command = CreateService(

@@ -11,7 +11,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from node import commands as c
-from node.model import CLUSTER_WIDE, DEFAULT_ENVIRONMENT_ID, Host, SealedSecret, State, WantedLink
+from node.model import CLUSTER_WIDE, DEFAULT_ENVIRONMENT_ID, Change, Host, SealedSecret, State, WantedLink
 from node.model.catalog import CatalogCopy
 from node.model.git_sources import GitCommit
 from node.model.login_providers import ExternalIdentity
@@ -19,6 +19,8 @@ from node.model.state_backups import Restore
 from node.model.volume_backups import TaskVolume
 from node.state.secrets import keys_of
 from node.state.tables.redeploys import next_number
+from node.state.tables.resealing import digest_of
+from node.state.texts.places import private_texts
 from tests.fakes.states import admit, done, with_service
 from tests.sim.limits_scene import HOSTS, START_MS, LimitsStory
 from tests.sim.state_wishes import DOMAINS, WEB, Wisher
@@ -126,6 +128,10 @@ def _domains(state: State) -> Choices:
 def _key_rotations(state: State) -> Choices:
     yield c.RotateKeys, {}
     rotation = state.cluster.key_rotation
+    yield c.EndResealing, {"rotation": rotation.number if rotation else 0}
+    for row in _live(state.stacks)[:1]:
+        texts = {digest_of(row.environment_id, each): "resealed" for each in private_texts(row)}
+        yield c.ResealTexts, {"rows": (Change("stacks", row.id),), "texts": texts}
     if rotation is not None and rotation.step == "done":
         copies = {host.node: b"copy" for host in _live(state.hosts)}
         yield c.InstallKeys, {"number": rotation.number + 1, "cause": rotation.due, "copies": copies}
@@ -243,7 +249,9 @@ class SubsystemsStory(LimitsStory):
             state = done(state, admit(number, max(state.environments)))
         for environment_id in (CLUSTER_WIDE, *state.environments):
             state = done(state, _new_key(state, environment_id))
-        return replace(state, cluster=replace(state.cluster, restore=Restore(at=START_MS, is_paused=True)))
+        state = done(state, c.UpdateStack(id=1, variables={"A": "plain"}))
+        restore = Restore(at=START_MS, is_paused=True)
+        return replace(state, cluster=replace(state.cluster, restore=restore, resealing="plain"))
 
     def _draw(self) -> c.SingleCommand:
         rng, state = self.rng, self._state

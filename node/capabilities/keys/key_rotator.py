@@ -132,13 +132,15 @@ class KeyRotator:
         if move == "go on":
             await self.consensus.submit(EndKeyStep(number=rotation.number, step=rotation.step))
         elif move == "begin" and (host := host_of_node(state, me)) is not None and not host.is_worker:
+            if self.keys.text_cipher(state) is None:  # Another manager may still have the keys of all variables.
+                await self.consensus.step_down()
             await self.consensus.submit(await in_slices(self._generate_keys(state, rotation)))
             log.info("rotation %d of the shared keys has begun (%s)", rotation.number + 1, rotation.due)
 
     def _generate_keys(self, state: State, before: KeyRotation) -> Steps[InstallKeys]:
         me, now, copies = self.identity.current, self.consensus.time_ms(), {}
         ring = ring_of(me, before).rotate(
-            self.rng, now, ends_sessions=before.due in ("sessions", "demotion"), ends_api_keys=before.due == "demotion"
+            self.rng, now, ends_sessions=before.due in ("sessions", "demotion"), after_demotion=before.due == "demotion"
         )
         hosts = [host for host in state.hosts.values() if host.removed is None]
         for host in hosts:

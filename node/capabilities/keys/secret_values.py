@@ -24,6 +24,7 @@ from node.state.rules.secret_references import (
     reference_to,
     references_in,
 )
+from node.state.texts.cipher import key_number
 from protocol.errors import AuthenticityError
 
 
@@ -70,6 +71,12 @@ async def open_files(sealed: SealedFiles, seal_private: bytes, values: Mapping[s
         files.append((file.mount, content))
         await trio.lowlevel.checkpoint()
     return SecretFiles(tuple(files), sealed.version)
+
+
+def check_opened(launch: LaunchConfig) -> None:
+    """Raise EngineError if a variable is still sealed, so that no container gets the ciphertext for its value."""
+    for name in (name for name, value in launch.environment.items() if key_number(value) is not None):
+        raise EngineError("failed", f"this host has no key for the variable {name}: see `node status` on it")
 
 
 def expand_launch(launch: LaunchConfig, values: Mapping[str, str]) -> LaunchConfig:

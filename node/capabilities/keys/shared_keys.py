@@ -1,4 +1,4 @@
-"""Provides this host's current cluster-wide keys, which encrypt gossip and sign login sessions.
+"""Provides this host's current cluster-wide keys, which encrypt gossip and private texts, and sign login sessions.
 
 The keys are stored encrypted in a *rotation*: the cluster state's record of the latest key change. While this host is
 not caught up with a leader, gossip may use a newer rotation from disk or from a peer. Signing keys always come from the
@@ -17,7 +17,8 @@ import msgspec
 from node.auth.ring import SIGNING, RingOwner, open_ring, ring_of
 from node.commands import SealedRing
 from node.consensus.local_replica import LocalReplica
-from node.model import Host, KeyRotation, KeyStep
+from node.model import Host, KeyRotation, KeyStep, State
+from node.state.texts.cipher import TextCipher
 from node.store.files import CorruptFileError, read_checked
 from protocol.seal import Keyring, derive_key
 
@@ -58,6 +59,7 @@ class SharedKeys:
         self._ahead = NO_ROTATION
         self._gossip: tuple[KeyRotation, Keyring] | None = None
         self._opened: _SigningKeys | None = None
+        self._texts: tuple[object, TextCipher | None] = (None, None)
         with suppress(OSError, CorruptFileError, msgspec.MsgspecError):  # The log has it too.
             self.offer(msgspec.msgpack.decode(read_checked(path), type=KeyRotation))
 
@@ -101,6 +103,19 @@ class SharedKeys:
     def first(self) -> bytes:
         """Return the key for the tokens of services and the hashes of passwords, which never changes."""
         return self._open().first
+
+    def text_cipher(self, state: State) -> TextCipher | None:
+        """Return this host's keys for the private texts in `state`, or None. It is one object until they change."""
+        rotation = state.cluster.key_rotation or NO_ROTATION
+        box, cipher = (rotation.box, rotation.copies.get(self._owner.node)), self._texts[1]
+        if self._texts[0] != box:
+            ring = open_ring(self._owner, rotation) if rotation.number else ring_of(self._owner, rotation)
+            if ring is None:
+                cipher = None
+            elif cipher is None or cipher.keys != (ring.first, *ring.sealing):
+                cipher = TextCipher((ring.first, *ring.sealing), ring.workers_of)
+            self._texts = box, cipher
+        return cipher
 
     def seal_for(self, host: Host, *, is_worker: bool, rng: Random) -> SealedRing:
         """Return the keys that a host needs in a role. This host must be a manager."""

@@ -20,6 +20,7 @@ from node.runtime.logs import describe_error
 from protocol.ids import NodeId
 from protocol.join import Finding
 from protocol.messages import Kind
+from protocol.roles import is_in_contact
 lazy from node.capabilities.monitoring.plan.examination import LocatedFinding, Row, fold, locate, plan_pairs, row_of
 
 HOSTS_AT_ONCE = 64
@@ -150,9 +151,9 @@ class ClusterDoctor:
 
 
 def _is_pair(one: Host, other: Host) -> bool:
-    """Whether two hosts exchange messages, as all do but workers of different environments."""
-    are_apart = one.is_worker and other.is_worker and one.environment_id != other.environment_id
-    return one.id != other.id and not are_apart
+    """Whether two hosts are different ones, and exchange messages."""
+    workers = {each.node: each.environment_id for each in (one, other) if each.is_worker}
+    return one.id != other.id and is_in_contact(workers, one.node, other.node)
 
 
 def _possible_pairs(hosts: Sequence[Host]) -> int:

@@ -108,7 +108,7 @@ class StateBackups:
             if passphrase:
                 recipient = (await self.offload(recipient_of_passphrase, passphrase, self.rng)).text
             public = read_recipient(recipient).public
-            state, index, me = self.replica.state, self.replica.applied_index, self.identity.current
+            state, index, me = self.replica.stored_state, self.replica.applied_index, self.identity.current
             term, created = self.replica.consensus.term, self.now_ms()
             wanted, keys = await self.offload(held_keys, state), dict[str, bytes]()
             with trio.move_on_after(GATHER_TIMEOUT):

@@ -20,6 +20,7 @@ from node.migrations.formats.to_6_volumes import create_volumes
 def migrate(state: PlainState) -> None:
     """Convert `state` in place."""
     _replace_wheels(state)
+    state["cluster"]["resealing"] = "plain"
     containers = defaultdict[int | None, list[Plain]](list)
     for _, row in sorted(state.get("containers", {}).items()):
         containers[row.get("service_id")].append(row)

@@ -12,6 +12,7 @@ from node.commands import RecordAudit
 from node.model import AuditEntry, AuditRow, Done, Host, RefusedError
 from node.model.fairness import round_robin
 from node.state.handlers import handles
+from node.state.texts.cipher import plain_length
 from node.state.txn import Txn
 
 LOGIN, LOGOUT, JOIN, LEAVE = "account.login", "account.logout", "host.join", "host.leave"
@@ -52,7 +53,7 @@ def _check(entry: AuditEntry) -> None:
     for name in AuditEntry.__struct_fields__:
         value = getattr(entry, name)
         longest = MAX_TEXT if name in ("request", "response", "before") else MAX_WORD
-        if isinstance(value, str) and len(value) > longest:
+        if isinstance(value, str) and (plain_length(value) if longest == MAX_TEXT else len(value)) > longest:
             raise RefusedError(
                 "MaxLengthExceeded", f"{name} of an audit entry has more than {longest} characters", name
             )

@@ -27,6 +27,7 @@ from node.state.secrets import check_secret, drop_unused_keys
 from node.state.tables.catalog import MAX_TEXT as MAX_URL, check_remote
 from node.state.tables.redeploys import MAX_STEP_MESSAGE, MAX_TEXT, active_stack, redeploy_stack
 from node.state.tables.releases import latest_number
+from node.state.texts.cipher import plain_length
 from node.state.traffic.domains import parse_domain
 from node.state.txn import Txn
 
@@ -64,7 +65,7 @@ def check_source(config: GitSourceConfig) -> None:
         raise RefusedError("InvalidFormat", "expected a folder of the repository, such as deploy", "path")
     if not _HOST_KEY.fullmatch(config.host_key):
         raise RefusedError("InvalidFormat", "expected a public key, such as `ssh-ed25519 AAAA…`", "hostKey")
-    if sum(len(name) + len(value) for name, value in config.variables.items()) > MAX_VARIABLE_CHARS:
+    if sum(len(name) + plain_length(value) for name, value in config.variables.items()) > MAX_VARIABLE_CHARS:
         raise RefusedError("MaxLengthExceeded", f"the variables have over {MAX_VARIABLE_CHARS} characters", "variables")
     try:
         if not config.domain.isascii():  # The result of the IDNA codec depends on the version of Python.

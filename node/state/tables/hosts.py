@@ -169,6 +169,8 @@ def _admit_in_role(txn: Txn, command: AdmitHost, old: Host | None) -> None:
     if command.worker_keys is not None:
         if command.node in txn.view().removed_nodes:
             raise RefusedError("Conflict", "this node was removed: run `node leave --force` before it joins again")
+        if txn.cluster.resealing == "plain":
+            raise RefusedError("Conflict", "the cluster is sealing its variables after an upgrade: try again shortly")
         store_ring(txn, command.node, command.worker_keys)
         end_manager_tokens(txn, command.environment_id)
 

@@ -14,7 +14,8 @@ from node.state.handlers import handles
 from node.state.txn import Txn
 from protocol.ids import NodeId
 
-MAX_RING_BYTES = 4096
+MAX_RING_BYTES = 32 * 1024
+"""Each demotion adds a key of 32 bytes."""
 
 
 def request_key_rotation(txn: Txn, cause: KeyCause) -> Done:
@@ -64,6 +65,8 @@ def install_keys(txn: Txn, command: InstallKeys) -> Done:
         box=command.box,
         sessions=before.sessions + (command.cause in ("sessions", "demotion")),
     )
+    if command.cause == "demotion":
+        txn.set_cluster(replace(txn.cluster, resealing=txn.cluster.resealing or "old key"))
     return _store(txn, rotation)
 
 

@@ -96,6 +96,7 @@ def test_commands_that_may_hold_much_have_an_estimate() -> None:
     assert {name for name in large if name[1] not in ("why", "who")} == {
         ("RemoveServiceLink", "link"),
         ("ForgetVolume", "name"),
+        *(("ResealTexts", name) for name in ("rows", "texts")),  # They replace texts, also above a quota.
         ("RemoveWebhook", "key"),
         ("DropDomainCertificate", "name"),
         ("SuggestDomainRenewal", "name"),
