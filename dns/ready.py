@@ -3,6 +3,9 @@
 Pure except for the cache, which is limited in bytes.  The keys are the search list and the query's bytes after the id,
 so no part of the query is parsed again.  Each zone has its own `ReplyCache`.  Addresses rotate (round robin), and are
 shuffled after some rounds, so that every address is first equally often.
+
+dnslib costs many times more than a cached reply. Forwarded responses keep their bytes, so record types that dnslib does
+not know pass unchanged.
 """
 
 from random import Random

@@ -3,6 +3,9 @@
 `/v1/login` redirects to the provider, and `/v1/login/callback` issues the session.  The browser is only ever sent to
 the provider, to `siteUrl`, or to a path of our pages.  On failure an anonymous caller sees only a fixed reason code;
 the details are in the audit log.
+
+Cookies belong to one address, so the browser is sent to the callback's address before it gets its cookie. Passing the
+code back instead would need a list of addresses that may receive codes, and containers listen on those of the hosts.
 """
 
 from collections.abc import Callable, Mapping

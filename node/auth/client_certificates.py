@@ -2,6 +2,8 @@
 
 The API key's row stores the certificate's digest, and TLS proves that the client has the private key. The issuer proves
 nothing, and its key is not secret: it exists only because `ssl` rejects certificates from unknown issuers.
+
+Only clients without ALPN are asked for one, which spares browsers the dialog.
 """
 
 from datetime import UTC, datetime

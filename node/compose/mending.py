@@ -4,6 +4,8 @@ Images, data and secrets are never dropped: an error in them fails the template.
 
 A catalog template is a third-party compose file, which the user cannot fix. A sidekick is a sidecar container that is
 written as a service of its own and listed in a label of its primary service.
+
+What the rules of the state refuse is found by leaving out one setting at a time, so a new rule needs nothing here.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -1,6 +1,8 @@
 """Pins all services of a compose project to one host (docs/guides/deploying.md).
 
 Each service gets a scheduling rule: a label that constrains it to the host of that name.
+
+It is not `requestedHostId`, with which each host would have its own copy of a volume.
 """
 
 import re

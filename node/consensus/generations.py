@@ -4,6 +4,9 @@ A recovery (`node recover`) gives up lost voters and starts a new Raft group, ca
 message is tagged with its generation, and a member's core (its Raft algorithm) gets only messages of its own
 generation. So terms and logs of two groups never meet. A cluster that was never recovered has generation 0 and sends no
 tag.
+
+If a founder dies right after its write and the others are recovered without it, there are two generations. The founder
+is then refused if it was a voter; otherwise the generation with the higher number takes over the other.
 """
 
 import struct

@@ -5,6 +5,8 @@ Docker 20.10 cannot mount one file of a volume, and would follow a link that a c
 is mounted through a hard link beside the volume's data, which no container reaches. All functions block.
 
 Small read-only copies are plain secrets (node.engine.secret_folder), and here only get the container's user as owner.
+
+Delivery is at each start and not at creation, because a rollback may start an old container.
 """
 
 import hashlib

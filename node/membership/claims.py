@@ -3,6 +3,9 @@
 At each start the daemon sends a claim: a random start id, with the ids of its earlier starts.  Every node replies to
 claims; the leader decides.  `claim_at_startup` runs before the node does anything as its host, `run` afterwards.  The
 rules are in node.plan.host.claims and node.state.tables.hosts.
+
+After a partition both halves may have a machine that is this host. The one that the state knows goes on. The other
+leaves the overlay, so that two tunnels do not fight for one key, and exits.
 """
 
 import hashlib

@@ -3,6 +3,9 @@
 Its services run elsewhere by then, perhaps from a backup. Clients that still reach this host would write to a database
 that nobody reads again. Only a peer's statement of a committed removal or recovery fences a host; the mere lack of a
 leader never does. The fence is saved, so it outlasts a reboot during which no peer is reachable.
+
+The stops cap the grace period: a kill leaves the data as a power loss would, but a server that drained its sessions
+would go on acknowledging writes that its successor never sees.
 """
 
 import logging

@@ -1,6 +1,8 @@
 """Rows of git sources. A *git source* is the branch that a stack follows, and a *deployment* is one try of a commit.
 
 Times are in epoch milliseconds.
+
+Sources are a table of their own, and no field of their stack, because rotations of keys find secrets by table.
 """
 
 from typing import ClassVar

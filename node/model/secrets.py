@@ -12,7 +12,7 @@ from node.model.row import Row
 from node.model.secret_purposes import certificate_purpose, file_purpose
 
 CLUSTER_WIDE = 0
-"""In place of an environment's id: the key and the secrets of the whole cluster, which every host can open."""
+"""In place of an environment's id: the key and the secrets of the whole cluster, which every manager can open."""
 
 
 class SealedSecret(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True):

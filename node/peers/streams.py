@@ -3,6 +3,8 @@
 The API decides which client may open which stream.  A host that serves a stream to another node checks that the node
 may ask (node.peers.senders), and that the container belongs to the cluster and runs here.  It
 connects to its Docker daemon only if node.plan.docker_access allows that.
+
+Each stream has its own connection, so that a large log does not delay heartbeats.
 """
 
 import time

@@ -1,6 +1,6 @@
 """Confinement: what a requester without privileges on hosts may change.  Pure.
 
-Root on any host administers the whole cluster, so an environment is a security boundary only as long as its members and
+Root on a manager administers the whole cluster, so an environment is a security boundary only while its members and
 keys cannot become root. They are *confined* unless an administrator has allowed host privileges for the environment. A
 key for one stack is always confined.
 

@@ -2,6 +2,9 @@
 
 A route takes either the usual API credentials or a *ticket*: a short-lived JWT in the query, which the client has
 requested from the API (docs/reference/api.md, "Logs, exec, stats and Docker").
+
+Clients that read too slowly are disconnected. The output of commands waits for its reader instead; there TCP notices a
+vanished client, in up to half an hour.
 """
 
 import re

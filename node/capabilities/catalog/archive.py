@@ -1,4 +1,8 @@
-"""Catalog archives: one zip file with a catalog's template files and their index. All functions block."""
+"""Catalog archives: one zip file with a catalog's template files and their index. All functions block.
+
+The daemon keeps only the index in memory. A copy names the release that has made it: another release makes a new one at
+its next refresh, since its readers may differ.
+"""
 
 import zipfile
 from collections.abc import Iterator, Mapping

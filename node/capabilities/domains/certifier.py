@@ -3,6 +3,9 @@
 A certificate is either *signed* by the environment's own CA or *ordered* through ACME. Runs on every host, and does
 nothing without domains. Private keys leave this module only encrypted, except the ACME account's key and a DNS
 provider's token, which are passed to a child process.
+
+The cluster's CA signs none of them, since its certificates admit nodes. The `acme` library cannot name the replaced
+certificate in an order, so renewals by RFC 9773 count towards Let's Encrypt's limits like others.
 """
 
 import logging

@@ -3,6 +3,8 @@
 Each host reports a phase as done only once the result is on its disk, and the leader then starts the next phase. The
 rules are in node.plan.authority and node.state.tables.authority. A host whose role has changed gets its new
 certificate here too.
+
+A host follows the record only when its state is current: an old state would bring back an old CA.
 """
 
 import logging

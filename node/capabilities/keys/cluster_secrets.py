@@ -1,4 +1,4 @@
-"""Seals (encrypts) and opens (decrypts) the secrets that belong to no environment, and that every host can read.
+"""Seals (encrypts) and opens (decrypts) the secrets that belong to no environment, and that every manager can read.
 
 They share one key, which is stored under the reserved environment id CLUSTER_WIDE. The first call to `seal` creates
 that key. From then on node.capabilities.keys.secret_keys gives it to new hosts, and replaces it when a host is removed.

@@ -2,6 +2,9 @@
 
 Keeping is best effort: whatever goes wrong with Docker or the disk costs the log, and delays the removal by
 KEEP_TIMEOUT at most.
+
+The state knows nothing of these files. Logs are selected by id and never by name, so a new stack does not inherit those
+of a removed one.
 """
 
 import logging

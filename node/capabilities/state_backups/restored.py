@@ -3,6 +3,9 @@
 A host that has missed a key rotation, or that a restore re-admits, may not know the address of the Raft leader or of a
 candidate. It could then not respond, and would never get the log with the new key. So that node sends the host its
 address directly, which is called an introduction.
+
+A host with a leader refuses the unknown founder, so a restore never takes over a working cluster. The restored cluster
+sends given-up hosts nothing but a TLS handshake: a restore drill must not be able to fence the cluster in production.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence

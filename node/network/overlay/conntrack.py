@@ -1,6 +1,9 @@
 """Deletes flows from the kernel's connection tracking, through ctnetlink.  Blocks.
 
 It reads the messages itself: a host may track 100,000 flows, and pyroute2 takes many seconds to parse them.
+
+When a target leaves a stable address, its UDP flows and closed TCP connections are deleted at once. Docker would delete
+them when the container stops, and take along new connections from the same ports.
 """
 
 import os

@@ -1,6 +1,9 @@
 """Forwards services' stable addresses (virtual IPs) in the kernel: an nft table, a route, and hairpin bridge ports.
 
 All of it stays while the daemon is down.  A host whose environment has no stable address has none of it.
+
+Connections to the same bridge are masqueraded, so they work with and without `br_netfilter`, which newer Docker does
+not load.
 """
 
 import logging

@@ -3,6 +3,9 @@
 Many programs exit with 0 on SIGTERM, and Docker does not record why a container has exited. So an exit with 0 is a
 success only if the agent has seen it before Docker went down, and Corral has not sent that run its stop signal
 (node.engine.job_stops). Otherwise its exit code counts as unknown.
+
+A replica that has not caught up since its start leaves such a container alone: the cluster may have recorded its
+success.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -4,6 +4,9 @@ Pure and level-triggered. Each environment's key is held by its hosts. If none o
 key get a copy too, since they could join the environment anyway. If a host has a key that it should not have, the key
 is rotated and all secrets are resealed. Several hosts could do each task, so they try in a fixed order. Secrets that
 belong to no environment use a cluster-wide key, which all managers hold.
+
+When the last holder is removed, the secrets are deleted. So `node leave` deactivates the last host of an environment
+first, which leaves time to share the key.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -5,6 +5,8 @@ certificates from it), `drop` (hosts stop trusting the old CA) and `done`. A pha
 its part, so any two hosts trust each other's certificates at all times.
 
 The *step* is a counter that rises with every phase. A command that carries another step is stale and is refused.
+
+Going on without an absent host would gain nothing, since the old key is harmless only after the last phase.
 """
 
 from collections.abc import Iterable

@@ -1,4 +1,8 @@
-"""The command handler that begins a failover: a move of volumes that the target carries out alone, from its copy."""
+"""The command handler that begins a failover: a move of volumes that the target carries out alone, from its copy.
+
+The old host is not removed, since it may have the data of other stacks. It keeps the common snapshot, so only changes
+travel back.
+"""
 
 from collections.abc import Collection
 

@@ -2,6 +2,8 @@
 
 Each host declares its own services in it, and users cannot change them. node.plan.leader.services.system gives each
 service its one container.
+
+Each component is one service for each host, because its files are in that host's data folder.
 """
 
 from collections.abc import Iterable

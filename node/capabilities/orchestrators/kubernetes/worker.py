@@ -1,4 +1,9 @@
-"""A host as a node of Kubernetes: its certificates, its network, containerd and the kubelet.  Blocks."""
+"""A host as a node of Kubernetes: its certificates, its network, containerd and the kubelet.  Blocks.
+
+containerd and the kubelet run outside the sandbox of Corral's unit, by `systemd-run`. Volumes of users are mounted in
+`/var/lib/kubelet`, which is why that is not in the data folder. Pods and rules are removed only where it has the file
+`made-by-corral`.
+"""
 
 import sys
 import time
