@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -213,10 +214,17 @@ def test_reference_has_every_label_that_changes_what_corral_does() -> None:
 
 @pytest.mark.tier(2)
 def test_site_builds_without_a_dead_link(tmp_path: Path) -> None:
-    config = ROOT / "scripts/doclib/mkdocs.yml"
-    argv = [sys.executable, "-m", "mkdocs", "build", f"--config-file={config}", f"--site-dir={tmp_path}"]
-    built = subprocess.run(argv, capture_output=True, text=True, check=False)
-    assert built.returncode == 0, built.stderr
+    shutil.copytree(ROOT / "docs", tmp_path / "docs")
+    shutil.copy(ROOT / "mkdocs.yml", tmp_path)
+    argv = [sys.executable, "-m", "zensical", "build", "--strict"]
+    built = subprocess.run(argv, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert built.returncode == 0, built.stdout + built.stderr
+    assert "<h1" in (tmp_path / "dist/site/architecture.html").read_text()
+
+
+def test_navigation_of_the_site_has_every_page() -> None:
+    listed = re.findall(r"[\w/-]+\.md$", (ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2], re.MULTILINE)
+    assert sorted(listed) == sorted(str(each.relative_to(ROOT / "docs")) for each in (ROOT / "docs").rglob("*.md"))
 
 
 def test_licence_is_the_declared_one() -> None:

@@ -1,22 +1,13 @@
-# The documentation site. scripts/docs builds it into dist/site.
+# The documentation site. scripts/docs builds it with Zensical, for which this file marks the project's root.
 site_name: Corral
-docs_dir: ../../docs
-site_dir: ../../dist/site
+site_dir: dist/site
 use_directory_urls: false # So that the pages also open from a folder.
 
-# A dead link or anchor, or a page that the navigation lacks, fails the build.
-strict: true
-validation:
-  omitted_files: warn
-  absolute_links: warn
-  unrecognized_links: warn
-  anchors: warn
 exclude_docs: |
   examples/*/*
   !examples/*/README.md
 
 theme:
-  name: material
   font: false # No requests to other sites.
   features: [navigation.tabs, navigation.footer, content.code.copy]
   palette:
