@@ -121,6 +121,8 @@ class Kind(IntEnum):
     """Ask a host for Docker Compose's containers of the named project: node.capabilities.volumes.inventory."""
     VOLUME_WRITES = 95
     """Ask a host whether volumes were written to after a time: node.capabilities.volumes.inventory."""
+    SUBMIT_MANY = 97
+    """Several requests of the kind SUBMIT in one: node.consensus.forwarder."""
 
 
 class Submit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):

@@ -24,6 +24,7 @@ from node.consensus.context import ConsensusContext
 from node.consensus.core_failure import BrokenCoreError, CoreFailureTracker
 from node.consensus.crash_loop import CrashLoopError, CrashLoopGuard
 from node.consensus.disk_failure import DiskFailureTracker, make_idle_core, transfer_on_failure
+from node.consensus.forwarder import SUBMIT, SUBMIT_MANY
 from node.consensus.generations import GenerationFence, split_tag
 from node.consensus.group import GroupProtocols
 from node.consensus.inbox import Inbox
@@ -33,7 +34,7 @@ from node.consensus.log_copies import BackUpLog, LogCopies
 from node.consensus.output_order import durable_before, needs_write, split_sends
 from node.consensus.pause_detector import PauseDetector
 from node.consensus.ports import CipherOf, Storage, StoreFailedError, Transport as Transport
-from node.consensus.proposals import SUBMIT, Proposals, Verdicts
+from node.consensus.proposals import Proposals, Verdicts
 from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
 from node.consensus.state_machine import StateMachine
 from node.migrations.reading import Fold, StoredState
@@ -177,7 +178,8 @@ class Consensus(LocalReplica):
     @property
     def handlers(self) -> Mapping[Kind, RpcHandler]:
         """The RPC handlers for requests of other members, by kind."""
-        return SUBMIT.serve(self._proposals.answer) | self._group.handlers
+        submitting = SUBMIT.serve(self._proposals.answer) | SUBMIT_MANY.serve(self._proposals.answer_many)
+        return submitting | self._group.handlers
 
     @property
     def part(self) -> Part:

@@ -9,18 +9,21 @@ a proposal is to queue it for the core.
 
 import itertools
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
 
 import msgspec
 import trio
 
 from node.commands import AnyCommand, Proposal, decode_command, decode_proposal, encode_command, encode_proposal
+from node.consensus.forwarder import SUBMIT_TIMEOUT, ProposalForwarder
 from node.consensus.ports import Transport
 from node.model import Done, Refused, RefusedError, Result, State
-from node.peers.rpc import Codec, PeerCaller, Rpc, RpcError, msgpack_codec
+from node.peers.rpc import PeerCaller, RpcError
 from node.plan.authorization import authorize_command
+from node.plan.barrier import is_before_barrier
 from node.ports import OutcomeUnknown, Unavailable
 from node.runtime.logs import describe_error
 from node.sizes import render_size
@@ -29,11 +32,8 @@ from node.state.recent import count_results, find_result
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.messages import (
-    Kind,
     Submit,
     SubmitReply,
-    decode_submit,
-    encode as encode_record,
 )
 from protocol.raft.core import Raft
 from protocol.raft.messages import MAX_BATCH_ENTRIES, MAX_ENTRY_BYTES
@@ -49,8 +49,6 @@ MAX_PROPOSED_BYTES = MAX_ENTRY_BYTES - 1024
 """Maximum size of one command; the rest of a log entry is reserved for its Proposal envelope."""
 BLOCKED_RETRY = 5.0
 """Seconds after which a client is told to retry while `Proposals.block` is in effect."""
-SUBMIT_TIMEOUT = 2.0
-"""Seconds after which a request to the leader is repeated."""
 
 NO_LEADER = "no leader is known here; is a majority of the voters up? If it is lost for good, see `node recover`"
 
@@ -78,6 +76,8 @@ Verdicts = Mapping[str, AnyCommand | Refused | None]
 """By proposal id: the command to propose, or why it is refused; None if the leader cannot tell yet."""
 ProposalValidator = Callable[[Mapping[str, AnyCommand], int], Verdicts]
 """Takes commands by proposal id and the time in epoch milliseconds, and returns the leader's verdict on each."""
+PendingReply = Callable[[], Awaitable[SubmitReply]]
+"""Waits for the reply to a proposal that has been queued, or declined."""
 
 
 class ChangeRefusedError(ProtocolError):
@@ -93,14 +93,15 @@ class PendingProposal:
     """A proposal of this node that a caller waits for."""
 
     submit: Submit
-    done: trio.Event = field(default_factory=trio.Event)
+    woken: trio.Event = field(default_factory=trio.Event)
+    """Ends the wait of the present attempt: there is a result, or another leader."""
     result: Result | None = None
     may_be_logged: bool = False
     """Whether the proposal may be in a Raft log already: a leader accepted an attempt, or its reply was lost."""
 
     def end(self, result: Result) -> None:
         self.result = result
-        self.done.set()
+        self.woken.set()
 
 
 @dataclass(slots=True, eq=False)
@@ -127,12 +128,6 @@ class QueuedProposal:
         self.settled(self)
 
 
-SUBMIT = Rpc(
-    Kind.SUBMIT, Codec[Submit](encode_record, decode_submit), msgpack_codec(SubmitReply), timeout=SUBMIT_TIMEOUT
-)
-"""The RPC with which a node sends a proposal to the leader."""
-
-
 @dataclass(slots=True, eq=False)
 class Proposals:
     """Submits this node's commands to the leader and, on the leader, queues those of all nodes for the Raft core."""
@@ -154,8 +149,11 @@ class Proposals:
     """The proposals queued for this node's core, oldest first."""
     _offered_bytes: int = 0
     _waiting: dict[str, PendingProposal] = field(default_factory=dict)
-    _leader_changed: trio.Event = field(default_factory=trio.Event)
     _blocked: str | None = None
+    _forwarder: ProposalForwarder = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._forwarder = ProposalForwarder(self.transport)
 
     async def submit(self, command: AnyCommand, *, timeout: float) -> Done:
         """Send `command` to the leader, and return its result once it is applied on this node.
@@ -176,7 +174,7 @@ class Proposals:
         detail = "no leader is known"
         try:
             with trio.move_on_after(timeout):
-                while not waiting.done.is_set() and self._blocked is None:
+                while waiting.result is None and self._blocked is None:
                     detail = await self._attempt(waiting, command)
         finally:
             del self._waiting[proposal]
@@ -208,7 +206,17 @@ class Proposals:
 
     async def answer(self, caller: PeerCaller, submit: Submit) -> SubmitReply:
         """Answer a SUBMIT request: take another node's proposal if this node leads."""
-        return await self._offer_here(submit, self._read(caller, submit), caller.node)
+        return await self._offer_here(submit, self._read(caller, submit), caller.node)()
+
+    async def answer_many(self, caller: PeerCaller, submits: list[Submit]) -> list[SubmitReply]:
+        """Answer a SUBMIT_MANY request. A command that its sender may not submit holds up no other."""
+        replies: list[PendingReply] = []
+        for submit in submits:
+            try:
+                replies.append(self._offer_here(submit, self._read(caller, submit), caller.node))
+            except (AuthenticityError, DecodeError) as error:
+                replies.append(partial(self._decline, str(error)))
+        return [await each() for each in replies]
 
     def _read(self, caller: PeerCaller, submit: Submit) -> AnyCommand:
         """Read the command of another node; AuthenticityError if that node may not submit it."""
@@ -298,31 +306,30 @@ class Proposals:
 
     def note_leader(self) -> None:
         """The leader has changed: start the next attempt at once."""
-        self._leader_changed.set()
-        self._leader_changed = trio.Event()
+        for waiting in self._waiting.values():
+            waiting.woken.set()
 
     async def _attempt(self, waiting: PendingProposal, command: AnyCommand) -> str:
         """Offer the proposal to the leader once, and wait for its result until it is time to offer it again."""
-        leader_changed = self._leader_changed
+        waiting.woken = trio.Event()
         if not waiting.may_be_logged:  # So none of the results until now is its own.
             waiting.submit = msgspec.structs.replace(waiting.submit, since=self._result_count())
         reply = await self._offer(waiting, command)
         with trio.move_on_after(SUBMIT_TIMEOUT if reply.accepted else self.retry_interval):
-            async with trio.open_nursery() as nursery:
-                for event in (waiting.done, leader_changed):
-                    nursery.start_soon(_cancel_after, event, nursery.cancel_scope)
+            await waiting.woken.wait()
         return reply.detail or "the leader took it, and a majority has not confirmed it"
 
     async def _offer(self, waiting: PendingProposal, command: AnyCommand) -> SubmitReply:
         submit, leader = waiting.submit, self.leader()
         if leader == self.me:
-            reply = await self._offer_here(submit, command, waiting=waiting)
+            reply = await self._offer_here(submit, command, waiting=waiting)()
             waiting.may_be_logged |= reply.accepted
             return reply
         if leader is None:
             return SubmitReply(False, None, NO_LEADER)
         try:
-            reply = await SUBMIT.call(self.transport, leader, submit)
+            may_share = (state := self.state()) is not None and not is_before_barrier(state)
+            reply = await self._forwarder.forward(leader, submit, may_share=may_share)
             waiting.may_be_logged |= reply.accepted
             if reply.refused is not None:
                 waiting.end(_decode_refusal(reply.refused))
@@ -331,17 +338,26 @@ class Proposals:
             waiting.may_be_logged = True  # The leader may have it, and only the reply was lost.
             return SubmitReply(False, None, f"the leader {leader[:8]} did not take it: {error}")
 
-    async def _offer_here(
+    def _offer_here(
         self, submit: Submit, command: AnyCommand, asker: NodeId | None = None, waiting: PendingProposal | None = None
-    ) -> SubmitReply:
+    ) -> PendingReply:
         if (why := self._why_not_here(len(submit.command))) is not None:
-            return SubmitReply(False, self.leader(), why)
+            return partial(self._decline, why)
         taken = trio.Event()
         offered = QueuedProposal(
             submit.proposal, command, len(submit.command), lambda _: taken.set(), submit.since, asker
         )
         self._put(offered)
-        await taken.wait()
+        return partial(self._reply_to, offered, taken, waiting)
+
+    async def _decline(self, why: str) -> SubmitReply:
+        return SubmitReply(False, self.leader(), why)
+
+    async def _reply_to(
+        self, offered: QueuedProposal, taken: trio.Event, waiting: PendingProposal | None
+    ) -> SubmitReply:
+        if not taken.is_set():  # Those of a shared request are mostly taken together.
+            await taken.wait()
         if offered.refusal is None:
             return SubmitReply(True, self.me)
         if not isinstance(offered.refusal, ChangeRefusedError):
@@ -375,8 +391,3 @@ def _check_entry(entry: bytes) -> ProtocolError | None:
         log.error("a change is not proposed: this release cannot read it again: %s", describe_error(error))
         return ChangeRefusedError(FAULTY)
     return None
-
-
-async def _cancel_after(event: trio.Event, scope: trio.CancelScope) -> None:
-    await event.wait()
-    scope.cancel()

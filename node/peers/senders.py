@@ -37,7 +37,7 @@ REQUESTS: Mapping[int, Senders] = _table(
     {
         Senders.HOSTS_AND_STRANGERS: (Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM),
         Senders.HOSTS: (
-            *(Kind.SUBMIT, Kind.READ_INDEX, Kind.RENEW, Kind.CLAIM, Kind.KEY_ROTATION),
+            *(Kind.SUBMIT, Kind.SUBMIT_MANY, Kind.READ_INDEX, Kind.RENEW, Kind.CLAIM, Kind.KEY_ROTATION),
             *(Kind.PROBE, Kind.PROBE_BRIDGE, Kind.ARCHIVE),
         ),
         Senders.SAME_ENVIRONMENT: (Kind.FIND_BUILDS,),

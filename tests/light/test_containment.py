@@ -19,7 +19,7 @@ import trio
 from node import commands as c
 from node.auth.ring import SIGNING, ring_of
 from node.auth.sessions import cluster_session_counter, issue_session
-from node.consensus.proposals import SUBMIT
+from node.consensus.forwarder import SUBMIT
 from node.model import CLUSTER_WIDE, TABLES, host_of_node
 from node.model.sealing import open_key
 from node.peers.credentials import TlsContexts
@@ -254,7 +254,7 @@ def test_workers_may_send_only_these():
     to_any_host = ("SUBMIT", "READ_INDEX", "RENEW", "CLAIM", "KEY_ROTATION", "PROBE", "PROBE_BRIDGE", "ARCHIVE")
     assert requests | streams == {
         **dict.fromkeys(("PREFLIGHT", "JOIN", "READMIT", "SEEN_FROM"), "HOSTS_AND_STRANGERS"),
-        **dict.fromkeys((*to_any_host, "ReachApi"), "HOSTS"),
+        **dict.fromkeys((*to_any_host, "SUBMIT_MANY", "ReachApi"), "HOSTS"),
         **dict.fromkeys(("FIND_BUILDS", "SendImage", "ReceiveVolumes", "ReceiveSnapshot"), "SAME_ENVIRONMENT"),
         **dict.fromkeys(("ORCHESTRATOR", "IMAGES", "FetchImage"), "MANAGERS_AND_ENVIRONMENT"),
     }

@@ -19,8 +19,9 @@ import msgspec
 from dns import keep, messages as dns_messages, wire as dns_wire
 from dns.messages import Full
 from node.commands import Proposal, decode_command, decode_proposal, encode_command, encode_proposal
+from node.consensus.forwarder import SUBMIT, SUBMIT_MANY
 from node.consensus.leadership_transfer import TRANSFER
-from node.consensus.proposals import SUBMIT, UNREADABLE
+from node.consensus.proposals import UNREADABLE
 from node.membership.admission import RENEW, RenewalRequest
 from node.peers import stream_messages as streams
 from node.peers.rpc import msgpack_codec
@@ -140,6 +141,7 @@ def _wire_decoders() -> tuple[Decoder, ...]:
         Decoder("join.decode_join", join.decode_join, tuple(join.encode_join(each) for each in MESSAGES)),
         Decoder("join.decode_join_info", join.decode_join_info, (join.encode_join_info(INFO),)),
         Decoder("messages.decode_submit", messages.decode_submit, (submit,)),
+        Decoder("SUBMIT_MANY.request.decode", SUBMIT_MANY.request.decode, (b"\x92" + submit + submit,)),
         Decoder(
             "SUBMIT.reply.decode",
             SUBMIT.reply.decode,

@@ -4,8 +4,8 @@ import msgspec
 import pytest
 from hypothesis import given, settings, strategies as st
 
+from node.consensus.forwarder import SUBMIT
 from node.consensus.leadership_transfer import TRANSFER
-from node.consensus.proposals import SUBMIT
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import (

@@ -21,8 +21,9 @@ from node.config import FEATURE_LEVEL
 from node.consensus.commit_notifier import MAX_NOTICE_DELAY
 from node.consensus.crash_loop import CrashLoopError
 from node.consensus.driver import Consensus
+from node.consensus.forwarder import SUBMIT
 from node.consensus.keepalives import DISK_TIMEOUT
-from node.consensus.proposals import MAX_PROPOSED_BYTES, SUBMIT
+from node.consensus.proposals import MAX_PROPOSED_BYTES
 from node.consensus.snapshots import EVERY_BYTES
 from node.migrations.cores import FoldError
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State, history_id

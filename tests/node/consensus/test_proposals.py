@@ -9,8 +9,9 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from node.commands import AnyCommand, CreateStack, RemoveStack, encode_command
-from node.consensus.proposals import SUBMIT, Proposals, QueuedProposal, encode_result
+from node.commands import AnyCommand, CreateStack, PurgeRows, RemoveStack, encode_command
+from node.consensus.forwarder import MAX_SHARED, MAX_SHARED_BYTES, SUBMIT, SUBMIT_MANY, ProposalForwarder
+from node.consensus.proposals import Proposals, QueuedProposal, encode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, Refused, RefusedError, State
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.ports import OutcomeUnknown, Unavailable
@@ -274,3 +275,48 @@ async def test_change_under_way_is_not_refused_with_another_that_came_under_its_
         assert [reply.refused for reply in told] == [None, encode_result(Refused(code="Conflict", message="no"))]
         proposals.note_applied(proposal, Done("stack", 7))
     assert done == [Done("stack", 7)]
+
+
+async def test_proposals_that_are_ready_together_share_a_request_and_get_each_its_reply(autojump_clock) -> None:
+    state, raft, caller, outcomes = grown(1), make_leader(1), PeerCaller(ME, "h2"), {}
+
+    def part(me, transport):
+        return Proposals(me, transport, lambda: A, lambda: state, wake=lambda: None, rng=Random(1), retry_interval=9)
+
+    leader = part(A, FakeTransport())
+    leader.validate = lambda commands, at: {key: Refused("Conflict", each.name[:9]) for key, each in commands.items()}
+    leader.wake = lambda: leader.propose(raft, 1, 2.0)
+    handlers = SUBMIT.serve(leader.answer) | SUBMIT_MANY.serve(leader.answer_many)
+    transport = FakeTransport(answer=lambda kind, payload: handlers[kind](caller, payload))
+    follower = part(ME, transport)
+
+    async def submit(name, command):
+        with pytest.raises((RefusedError, Unavailable)) as caught:
+            await follower.submit(command, timeout=1)
+        outcomes[name] = str(caught.value)
+
+    names = [f"s{number}" for number in range(MAX_SHARED + 10)]
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(submit, "leader's", PurgeRows(rows=()))
+        nursery.start_soon(submit, "large", stack("x" * MAX_SHARED_BYTES))
+        for name in names:
+            nursery.start_soon(submit, name, stack(name))
+
+    assert "leader" in outcomes.pop("leader's")
+    assert outcomes == {name: name for name in names} | {"large": "x" * 9}
+    assert sorted(kind for _, kind, _ in transport.requests) == [Kind.SUBMIT, Kind.SUBMIT_MANY, Kind.SUBMIT_MANY]
+
+
+async def test_caller_that_gives_up_leaves_those_in_its_request_to_try_again(autojump_clock) -> None:
+    forwarder = ProposalForwarder(FakeTransport(answer=lambda kind, payload: trio.sleep_forever()))
+    forward = partial(forwarder.forward, OTHER, Submit("a", b""), may_share=True)
+
+    async def impatient(task_status):
+        with trio.move_on_after(0.5):
+            task_status.started()
+            await forward()
+
+    async with trio.open_nursery() as nursery:
+        await nursery.start(impatient)
+        with pytest.raises(LinkDownError, match="given up"):
+            await forward()

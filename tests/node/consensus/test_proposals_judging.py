@@ -8,7 +8,8 @@ from trio.testing import MockClock
 
 from node.commands import AddContainer, Batch, CreateService, CreateStack, Placement, encode_command
 from node.consensus.driver import Consensus
-from node.consensus.proposals import SUBMIT, encode_result
+from node.consensus.forwarder import SUBMIT
+from node.consensus.proposals import encode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, LaunchConfig, RefusedError, State
 from node.peers.rpc import PeerCaller
 from node.plan.leader.quotas.growth import ESTIMATES
