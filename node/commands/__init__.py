@@ -8,6 +8,7 @@ replica applies a command alike.  Planner commands carry a `why` for users and l
 from collections.abc import Iterable
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Union
+lazy from compression import zstd
 
 import msgspec
 
@@ -44,6 +45,8 @@ from node.commands.volume_moves import *
 from node.commands.volumes import *
 
 MAX_COMMAND_BYTES = 1024 * 1024
+MAX_SEALED_BYTES = 8 * MAX_COMMAND_BYTES
+"""The largest command with its variables sealed; the shortest ones grow eightfold."""
 MAX_NESTED_LEVELS = 100
 """Maximum nesting depth of metadata that is decoded.
 
@@ -84,6 +87,8 @@ class Proposal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     The state remembers only recent results. If it has forgotten more than this number, it cannot tell whether the
     proposal is a retry, and refuses it.
     """
+    compressed: bytes = b""
+    """Only in the log: the real command, if it does not fit as it is."""
 
 
 _WITH_METADATA = (Batch, CreateService, UpdateService, CreateStack)
@@ -98,8 +103,12 @@ class CommandLimitError(msgspec.ValidationError):
 
 
 def encode_proposal(proposal: Proposal) -> bytes:
-    """Return the bytes of a log entry."""
-    return _encoder.encode(proposal)
+    """Return the bytes of a log entry. One that is too large is compressed: sealing has made its variables longer."""
+    entry = _encoder.encode(proposal)
+    if not MAX_COMMAND_BYTES < len(entry) <= MAX_SEALED_BYTES:
+        return entry
+    compressed = zstd.compress(encode_command(proposal.command))
+    return _encoder.encode(msgspec.structs.replace(proposal, command=Batch(commands=()), compressed=compressed))
 
 
 def decode_proposal(data: bytes) -> Proposal:
@@ -109,6 +118,12 @@ def decode_proposal(data: bytes) -> Proposal:
     release does not know.
     """
     proposal = _proposals.decode(data)
+    if proposal.compressed:
+        try:
+            command = _commands.decode(zstd.ZstdDecompressor().decompress(proposal.compressed, MAX_SEALED_BYTES))
+        except zstd.ZstdError:
+            raise CommandLimitError("a compressed command is damaged") from None
+        proposal = msgspec.structs.replace(proposal, command=command, compressed=b"")
     if isinstance(proposal.command, _WITH_METADATA):
         _check_levels(proposal.command)
     return proposal

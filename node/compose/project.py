@@ -23,6 +23,7 @@ from node.model import (
     State,
     UsualPace,
 )
+from node.model.launch import HASH_LABEL
 from node.model.local_images import BuildOptions
 from node.state.jobs import runs_once
 from node.state.rules.privileges import host_privileges
@@ -30,7 +31,7 @@ from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
 
 DOCKER_FILE, RANCHER_FILE = "docker-compose.yml", "rancher-compose.yml"
-HASH = "io.rancher.service.hash"
+HASH = HASH_LABEL
 """The label and metadata key for the config hash with which rancher-compose detects changed services."""
 SIDEKICKS = "io.rancher.sidekicks"
 """The label of a service that names its sidekicks, which are services of their own in the file."""

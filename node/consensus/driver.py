@@ -16,7 +16,7 @@ from random import Random
 
 import trio
 
-from node.commands import AnyCommand, RemoveHost
+from node.commands import AdmitHost, AnyCommand, RemoveHost
 from node.consensus.caught_up import CatchUpTracker
 from node.consensus.clocks import VoterClocks, with_time
 from node.consensus.commit_notifier import CommitNotifier
@@ -50,6 +50,7 @@ from node.runtime.failpoints import failpoint
 from node.runtime.logs import describe_error
 from node.runtime.notify import notify
 from node.runtime.supervisor import Supervisor
+from node.state.texts.view import OpenView
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
@@ -512,6 +513,8 @@ class Consensus(LocalReplica):
             if why := self._why_paused(command):
                 # An earlier leader may have ended the pause and ordered the same change: then a refusal would be wrong.
                 refused[each] = Refused("Service Unavailable", why) if leads else None
+            elif isinstance(command, AdmitHost) and self._machine.resealed > self.raft.snapshot_index:
+                refused[each] = None  # Until then a worker would get the snapshot from before the texts were sealed.
         if leads and self._snapshots.is_log_full:
             refused |= self._snapshots.refusals(commands)
         if not refused:
@@ -615,9 +618,10 @@ class Consensus(LocalReplica):
         else:
             async with self._snapshots.lock:
                 stored = await self._snapshots.read(output.install)
+                view = await self._machine.open_in_thread(stored.state)
                 await self._save(output, late, raft.commit_index)
                 failpoint("consensus.mid-install")
-                self._install(output.install.meta.index, stored, replaces=output.install.replaces)
+                self._install(output.install.meta.index, stored, view, replaces=output.install.replaces)
         await (self._machine.apply if self._machine.old is None else self._apply_old)(output.apply)
         if output.load_snapshot:
             self._snapshots.begin_loading(nursery, self.supervisor)
@@ -679,18 +683,18 @@ class Consensus(LocalReplica):
             self._snapshots.index = saved.snapshot.index
             # After a failure of the disk the state is still in memory, and usually newer than the snapshot.
             if saved.snapshot.index > self._machine.index and (restored := await self._snapshots.restore()) is not None:
-                self._install(*restored)
+                self._install(*restored, await self._machine.open_in_thread(restored[1].state))
         await self._machine.apply([entry for entry in saved.entries if entry.index <= commit])
         self._commit_on_disk = commit
 
-    def _install(self, index: Index, stored: StoredState, *, replaces: bool = False) -> None:
+    def _install(self, index: Index, stored: StoredState, view: OpenView, *, replaces: bool = False) -> None:
         """Install a snapshot's state.  An older one is installed only if it `replaces` a diverged state.
 
         After a start the core does not know how much has been applied.
         """
         self._snapshots.note_installed(index)
         if replaces or index >= self._machine.index:
-            self._machine.install(index, *stored)
+            self._machine.install(index, *stored, view)
 
 
 def output_replacing_all(snapshot: Snapshot) -> Output:

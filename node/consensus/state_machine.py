@@ -167,14 +167,21 @@ class StateMachine:
         """End the child process that applies entries of earlier formats."""
         self._cores.close()
 
-    def install(self, index: Index, state: State, old: bytes | None = None) -> None:
+    async def open_in_thread(self, state: State) -> OpenView:
+        """Return a view of a snapshot's state for `install`. Opening the texts of a large one takes seconds."""
+        view = OpenView()
+        await self._offload(view.follow, state, self._cipher_of and self._cipher_of(state), ())
+        return view
+
+    def install(self, index: Index, state: State, old: bytes | None = None, view: OpenView | None = None) -> None:
         """Replace the state by that of a snapshot. `old` is that snapshot, if it has an earlier format."""
+        self._view = view or OpenView()
         self.old = old
         self.index = index
         self._guard.note_applied(index)
         self._last_at = state.last_at
         self._indexes = Indexes()
-        if self._replace(state, None):
+        if self._replace(state, ()):
             self._notify(())
         self._on_progress()
         self._on_installed(state)
@@ -286,8 +293,8 @@ class StateMachine:
         self._last_fault = f"{type(fault.command).__name__} in entry {index}"
         log.error("%s changed nothing, here and on every host: %s", self._last_fault, trace_error(fault.error))
 
-    def _replace(self, state: State | None, changes: Sequence[Change] | None) -> bool:
-        """Set the state; return whether it is a new one. Without `changes`, any row may differ."""
+    def _replace(self, state: State | None, changes: Sequence[Change]) -> bool:
+        """Set the state; return whether it is a new one."""
         if state is None or state is self.state:
             return False
         self.state = state

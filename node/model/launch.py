@@ -50,6 +50,8 @@ class VolumeOptions(
     options: dict[str, str] = {}
 
 
+HASH_LABEL = "io.rancher.service.hash"
+"""The digest of a launch config for rancher-compose: node.compose.hashes. It would confirm guesses at variables."""
 PROJECT_KINDS = ("project-file", "project-folder")
 
 

@@ -13,7 +13,7 @@ from node.model import ImageBuild, LaunchConfig, LaunchVersion, Service, Sidekic
 from node.state.units import launches_of
 
 MAX_VERSIONS = 10
-MAX_BYTES = 48 * 1024
+MAX_BYTES = 72 * 1024
 """Maximum encoded size of one service's history, with its variables sealed; launch configs vary widely in size."""
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -8,15 +8,17 @@ from typing import Any
 
 import trio
 
-from node.commands import AnyCommand, InitCluster, Proposal, encode_proposal
+from node.commands import AnyCommand, CreateSecret, InitCluster, Proposal, encode_proposal
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
+from node.model import SealedSecret
 from node.peers.rpc import LinkDownError
 from node.ports import MemberView
 from protocol.ids import Index, NodeId, Term
 from protocol.messages import Kind
 from protocol.raft.messages import (
+    MAX_ENTRY_BYTES,
     AppendReply,
     AppendRequest,
     Entry,
@@ -186,3 +188,9 @@ class Voter(FakeTransport):
     def say(self, message: RaftMessage) -> None:
         assert self.consensus is not None
         self.consensus.deliver(OTHER, encode_message(message))
+
+
+def fitting_no_entry() -> CreateSecret:
+    """A command that a node may forward, and that is too large for an entry even when it is compressed."""
+    secret = SealedSecret(1, Random(1).randbytes(MAX_ENTRY_BYTES - 100))
+    return CreateSecret(uuid="u", environment_id=5, name="big", secret=secret)

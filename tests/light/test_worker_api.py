@@ -153,3 +153,22 @@ def test_host_answers_by_itself_only_while_it_is_a_manager(light: LightCluster) 
     with closing(dial(host, trusting(manager))) as connection:
         assert read(connection)
     says(as_root(host, "stack", "ls"), 1, "node login")
+
+
+def test_worker_that_joins_after_a_long_log_opens_its_variables(light: LightCluster) -> None:
+    manager = light.found()
+    for number in range(3):
+        assert (
+            manager.ask(
+                "POST",
+                "/v1/projects/1a5/environments",
+                {"name": f"s{number}", "environment": {"A": "".join(map(str, range(number, 14_000)))}},
+            ).status
+            == 201
+        )
+    dev = manager.ask("POST", "/v1/projects", {"name": "dev"}).body["id"]
+    light.join(token=as_root(manager, "token", "create", "--env", "dev", "-q").out.strip())
+    launch = {"name": "one", "imageUuid": "docker:nginx", "environment": {"A": "b"}}
+    made = manager.ask("POST", f"/v1/projects/{dev}/containers", launch).body["id"]
+    path = f"/v1/projects/{dev}/containers/{made}"
+    eventually(lambda: manager.ask("GET", path).body["state"] == "running" or None, "its container runs")

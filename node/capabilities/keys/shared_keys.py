@@ -112,7 +112,7 @@ class SharedKeys:
             ring = open_ring(self._owner, rotation) if rotation.number else ring_of(self._owner, rotation)
             if ring is None:
                 cipher = None
-            elif cipher is None or cipher.keys != (ring.first, *ring.sealing):
+            elif cipher is None or (cipher.keys, cipher.workers_of) != ((ring.first, *ring.sealing), ring.workers_of):
                 cipher = TextCipher((ring.first, *ring.sealing), ring.workers_of)
             self._texts = box, cipher
         return cipher

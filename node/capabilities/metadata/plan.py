@@ -18,14 +18,13 @@ from urllib.parse import quote_plus
 import msgspec
 
 from node.model import Container, Host, Service, Stack, State
+from node.model.launch import HASH_LABEL
 from node.plan.host.names import address_of
 from node.plan.host.spec import hostname_of, render_labels
 from node.state.tables.health import container_health
 
 VERSIONS = ("2015-07-25", "2015-12-19", "2016-07-29", "latest")
 """Supported protocol versions. In the oldest, a service's containers and a stack's services are only names."""
-HASH_LABEL = "io.rancher.service.hash"
-"""A label that is hidden from containers: this hash of a service's configuration would let them guess variables."""
 ROWS_AT_A_TIME = 250
 """Rows that `take_inventory` scans between two yields."""
 

@@ -9,6 +9,7 @@ import msgspec
 
 from node import commands as c
 from node.model import CLUSTER_WIDE, AuditEntry, GitSource, LaunchConfig, State, Table, host_of_node
+from node.model.launch import HASH_LABEL
 
 TEXT_TABLES: tuple[Table, ...] = ("stacks", "services", "containers", "git_sources", "audit_log")
 """The tables whose rows have private texts."""
@@ -42,6 +43,8 @@ def map_private(value: Any, change: Callable[[str], str]) -> Any:
     match value:
         case str():
             return change(value)
+        case LaunchConfig():
+            return _map_launch(value, change)
         case msgspec.Struct():
             fields = ((name, getattr(value, name)) for name in text_fields(type(value)))
             changed = {name: new for name, old in fields if old and (new := map_private(old, change)) is not old}
@@ -55,6 +58,15 @@ def map_private(value: Any, change: Callable[[str], str]) -> Any:
             items = tuple(map_private(each, change) for each in value)
             return value if all(map(is_, items, value, strict=True)) else items
     return value
+
+
+def _map_launch(launch: LaunchConfig, change: Callable[[str], str]) -> LaunchConfig:
+    changed: dict[str, Any] = {}
+    if launch.environment and (variables := map_private(launch.environment, change)) is not launch.environment:
+        changed["environment"] = variables
+    if (old := launch.labels.get(HASH_LABEL)) and (new := change(old)) is not old:
+        changed["labels"] = launch.labels | {HASH_LABEL: new}
+    return msgspec.structs.replace(launch, **changed) if changed else launch
 
 
 def private_texts(value: msgspec.Struct) -> Iterator[str]:

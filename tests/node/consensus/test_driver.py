@@ -35,7 +35,6 @@ from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId, Term
 from protocol.messages import Kind, Submit, SubmitReply, encode as encode_record
 from protocol.raft.messages import (
-    MAX_ENTRY_BYTES,
     Entry,
     EntryKind,
     SnapshotChunk,
@@ -52,6 +51,7 @@ from tests.fakes.consensus import (
     OTHER,
     Follower,
     Voter,
+    fitting_no_entry,
     founded_disk,
     leading_alone,
     make_consensus,
@@ -158,7 +158,7 @@ async def test_largest_command_that_is_let_in_fits_a_log_entry(autojump_clock: M
 
 async def test_leader_goes_on_when_a_member_sends_a_command_that_fits_no_entry(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus:
-        command = stack("big", docker_compose="x" * (MAX_ENTRY_BYTES - 90))
+        command = fitting_no_entry()
         reply = SUBMIT.reply.decode(
             await consensus.handlers[Kind.SUBMIT](PeerCaller(OTHER, "192.0.2.2"), submit_of(command))
         )
@@ -169,7 +169,7 @@ async def test_leader_goes_on_when_a_member_sends_a_command_that_fits_no_entry(a
 
 async def test_refused_size_of_one_change_does_not_hold_up_the_others_of_its_batch(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus, trio.open_nursery() as nursery:
-        big = stack("big", docker_compose="x" * (MAX_ENTRY_BYTES - 90))
+        big = fitting_no_entry()
         nursery.start_soon(consensus.handlers[Kind.SUBMIT], PeerCaller(OTHER, "192.0.2.2"), submit_of(big))
         done = await consensus.submit(stack("shop"))
         assert done.kind == "stack"

@@ -311,12 +311,16 @@ async def test_caller_that_gives_up_leaves_those_in_its_request_to_try_again(aut
     forwarder = ProposalForwarder(FakeTransport(answer=lambda kind, payload: trio.sleep_forever()))
     forward = partial(forwarder.forward, OTHER, Submit("a", b""), may_share=True)
 
-    async def impatient(task_status):
-        with trio.move_on_after(0.5):
-            task_status.started()
-            await forward()
+    patience, errors = [5.0, 0.5], []
+
+    async def call():
+        with trio.move_on_after(patience.pop()):
+            try:
+                await forward()
+            except LinkDownError as error:
+                errors.append(str(error))
 
     async with trio.open_nursery() as nursery:
-        await nursery.start(impatient)
-        with pytest.raises(LinkDownError, match="given up"):
-            await forward()
+        nursery.start_soon(call)
+        nursery.start_soon(call)
+    assert errors == ["its sender has given up"]

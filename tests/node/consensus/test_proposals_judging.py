@@ -19,8 +19,7 @@ from node.state.handlers import HANDLERS, Handler
 from node.state.txn import Txn
 from protocol.errors import AuthenticityError
 from protocol.messages import Kind, Submit, SubmitReply, encode as encode_record
-from protocol.raft.messages import MAX_ENTRY_BYTES
-from tests.fakes.consensus import OTHER, Follower, founded_disk, leading_alone, two_voters
+from tests.fakes.consensus import OTHER, Follower, fitting_no_entry, founded_disk, leading_alone, two_voters
 
 SECRET = "hunter2"
 CALLER = PeerCaller(OTHER, "192.0.2.2")
@@ -48,7 +47,7 @@ async def test_proposal_that_is_sent_twice_is_applied_once(autojump_clock: MockC
 
 async def test_proposal_that_fits_no_entry_is_not_accepted(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus:
-        reply = await forward(consensus, submit_of(stack("big", "x" * (MAX_ENTRY_BYTES - 90))))
+        reply = await forward(consensus, submit_of(fitting_no_entry()))
         assert (reply.accepted, reply.leader, bool(reply.refused)) == (False, None, True), "the sender tries no more"
         assert "more than a log entry holds" in reply.detail
 

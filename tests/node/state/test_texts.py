@@ -11,14 +11,17 @@ from node import commands as c
 from node.auth.ring import Ring
 from node.capabilities.keys import text_resealer
 from node.capabilities.keys.text_resealer import resealing_steps
+from node.migrations.reading import format_begun_by
 from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, AuditEntry
+from node.model.launch import HASH_LABEL
 from node.plan.leader.rounds import ClusterView
 from node.state.apply import apply
-from node.state.codec import encode_state
+from node.state.codec import decode_state, encode_state
 from node.state.texts.cipher import TextCipher, key_number, needs_sealing, plain_length, seal_command
 from node.state.texts.places import TEXT_TABLES, owner_of_command, private_texts, text_fields
 from node.state.texts.view import OpenView
 from node.steps import finish
+from protocol.raft.messages import MAX_ENTRY_BYTES
 from tests.fakes.planning import plan
 from tests.fakes.states import admit, done, grown, launch, node_id, reports, with_service, with_stack
 from tests.node.state.tables.test_volume_moves import refusal
@@ -41,7 +44,7 @@ def sealed(state, command, cipher=OLD):
 
 
 def opened(state, cipher=OLD):
-    return OpenView().follow(state, cipher, None)
+    return OpenView().follow(state, cipher, ())
 
 
 def texts_of(state):
@@ -107,7 +110,7 @@ def test_sealed_state_decides_as_a_plain_one_and_opens_to_it(seed, monkeypatch):
     monkeypatch.setattr(text_resealer, "MAX_ROWS", 3)
     rng, view, cipher = Random(seed), OpenView(), OLD
     plain = stored = with_stack(grown(3))
-    shown = view.follow(stored, cipher, None)
+    shown = view.follow(stored, cipher, ())
     for step in range(600):
         wish = with_canaries(Wisher(rng, plain, 3).draw(), rng)
         command = (
@@ -121,8 +124,8 @@ def test_sealed_state_decides_as_a_plain_one_and_opens_to_it(seed, monkeypatch):
         assert all(shown.containers[key] is before.containers[key] for key in same)
         plain, stored = expected.state, got.state
         if step == 300:
-            stored, cipher = resealed(stored, NEW), NEW
-            shown = view.follow(stored, cipher, None)
+            stored, cipher, view = resealed(stored, NEW), NEW, OpenView()
+            shown = view.follow(stored, cipher, ())
     assert {key_number(each) for each in texts_of(stored)} == {1}
     assert b"canary" in encode_state(plain)
     assert b"canary" not in encode_state(stored)
@@ -156,3 +159,37 @@ def test_no_worker_joins_while_texts_are_plain():
     assert "sealing its variables" in refusal(state, worker)
     assert "rotated" in refusal(state, c.EndResealing(rotation=1))
     assert done(done(state, c.EndResealing(rotation=0)), worker).hosts[2].is_worker
+
+
+def test_largest_deployment_of_short_variables_still_fits_an_entry():
+    shared = launch(environment={f"SETTING_{number}": str(number) * 3 for number in range(400)})
+    services = tuple(c.StackService(uuid=f"u{n}", name=f"s{n}", launch=shared) for n in range(100))
+    made = c.CreateStack(uuid="a", environment_id=DEFAULT_ENVIRONMENT_ID, name="a", services=services)
+    proposal = c.Proposal(id="a", at=1, command=seal_command(OLD, grown(1), made))
+    assert len(c.encode_command(made)) < MAX_ENTRY_BYTES < len(c.encode_command(proposal.command))
+
+    entry = c.encode_proposal(proposal)
+
+    assert (len(entry) < MAX_ENTRY_BYTES, format_begun_by(entry)) == (True, 0)
+    assert c.decode_proposal(entry) == proposal
+
+
+def test_digest_of_a_launch_config_is_sealed_too():
+    config = launch(labels={HASH_LABEL: "canary", "a": "b"})
+    state = sealed(with_stack(grown(1)), c.CreateService(uuid="a", stack_id=1, name="a", launch=config))
+    assert b"canary" not in encode_state(state)
+    assert opened(state).services[1].launch == config
+
+
+def test_containers_share_an_opened_launch_config_and_a_new_key_opens_nothing_again():
+    made = c.CreateService(
+        uuid="a", stack_id=1, name="a", scale=2, start_on_create=True, launch=launch(environment={"A": "b"})
+    )
+    state = sealed(with_stack(grown(1)), made)
+    for _ in range(2):
+        state = done(state, c.Batch(commands=plan(state, ClusterView(), 1000, Random(1))))
+    view, state = OpenView(), decode_state(encode_state(state))
+    first = view.follow(state, OLD, ())
+    one, other = first.containers.values()
+    assert one.launch is other.launch
+    assert view.follow(state, NEW, ()).containers is first.containers
