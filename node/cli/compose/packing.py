@@ -9,11 +9,13 @@ import json
 import os
 import subprocess
 import tarfile
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import islice
 from pathlib import Path
+from stat import S_ISDIR, S_ISLNK, S_ISREG
 from typing import IO
 
 import msgspec
@@ -65,22 +67,34 @@ class Packer:
         the stack runs the same files without any, as Corral 0.5 has packed them.
         """
         root = Path(path)
-        tracks: Callable[[str], bool] | None = None
         try:
-            value, size = _value_of(read_content(root, mount_points))
-            if is_deployed and root.is_dir() and not is_deployed(value):
-                tracks = (lambda name: True) if self.is_from_git else _tracked_files(root).__contains__
-                value, size = _value_of(read_content(root, mount_points, tracks))
-            mode = _mode_of(root)
+            entries = list_entries(root, mount_points)
+            marked = self._marked(root, entries) if is_deployed and root.is_dir() else entries
+            value, size = _value_of(read_content(root, marked))
+            if is_deployed and marked != entries and not is_deployed(value):
+                unmarked = _value_of(read_content(root, entries))
+                if is_deployed(unmarked[0]):
+                    marked, (value, size) = entries, unmarked
+            mode = _mode_of(root.stat().st_mode if root.exists() else 0o755)
             if size <= MAX_VALUE_BYTES:
-                entries = () if mount_points else _plain_entries(root)
-                return PackedPath(value, mode, entries=entries, is_empty=_is_empty(root, mount_points))
-            return PackedPath(value, mode, self._image(_Layer(root, mount_points, tracks, value, size)))
+                plain = () if mount_points else _plain_entries(root, entries)
+                own = (each for each in entries if str(root / each.path) not in mount_points)
+                is_empty = root.is_dir() and all(each.kind == "folder" for each in own)
+                return PackedPath(value, mode, entries=plain, is_empty=is_empty)
+            return PackedPath(value, mode, self._image(_Layer(root, marked, value, size)))
         except (OSError, ValueError) as error:
             advice = (
                 "move it out of the project if the stack does not need it; `up --here` on a host mounts it in place"
             )
             raise RelativeMountError(f"{path} cannot be packed: {error}", advice) from None
+
+    def _marked(self, root: Path, entries: list[TreeEntry]) -> list[TreeEntry]:
+        """Return the entries of a folder with a mark on the files that git tracks."""
+        tracked = {each.path for each in entries} if self.is_from_git else _tracked_files(root)
+        return [
+            msgspec.structs.replace(each, is_tracked=True) if each.kind != "folder" and each.path in tracked else each
+            for each in entries
+        ]
 
     @cached_property
     def _inventory(self) -> ImageInventory:
@@ -122,15 +136,14 @@ class _Layer:
     """The chunks of an image layer with encrypted content. Each iteration reads the files again."""
 
     root: Path
-    mount_points: Mapping[str, PathKind]
-    tracks: Callable[[str], bool] | None
+    entries: Sequence[TreeEntry]
     key: bytes
     size_bytes: int
 
     def __iter__(self) -> Iterator[bytes]:
         encrypt, digest = content_cipher(self.key), hashlib.sha256()
         yield tar_header(PAYLOAD_NAME, self.size_bytes)
-        for chunk in read_content(self.root, self.mount_points, self.tracks):
+        for chunk in read_content(self.root, self.entries):
             digest.update(chunk)
             yield encrypt(chunk)
         if digest.digest() != self.key:
@@ -157,68 +170,68 @@ def _tracked_files(folder: Path) -> set[str]:
     return set()
 
 
-def read_content(
-    root: Path, mount_points: Mapping[str, PathKind], tracks: Callable[[str], bool] | None = None
-) -> Iterator[bytes]:
-    """Yield the bytes of a file, or the archive of a folder. Raises OSError and ValueError.
-
-    `tracks` returns whether git tracks a file, given its path in the folder.
-    """
+def read_content(root: Path, entries: Sequence[TreeEntry]) -> Iterator[bytes]:
+    """Yield the bytes of a file, or the archive of a folder with these entries. Raises OSError and ValueError."""
     if root.is_file():
-        yield from _read(root, root.stat().st_size)
+        yield from _read(str(root), root.stat().st_size)
         return
     yield MAGIC
-    left = MAX_HEADER_BYTES
-    for count, entry in enumerate(_walk(root, root, mount_points), 1):
-        is_tracked = tracks is not None and entry.kind != "folder" and tracks(entry.path)
-        yield (line := msgspec.structs.replace(entry, is_tracked=is_tracked).to_line())
-        if (left := left - len(line)) < 0 or count > MAX_FILES:
-            raise ValueError("it has too many files")
+    left, above = MAX_HEADER_BYTES, os.path.join(root, "")
+    for entry in entries:
+        yield (line := entry.to_line())
+        if (left := left - len(line)) < 0:
+            raise ValueError(f"the paths of its files are longer than {MAX_HEADER_BYTES >> 20} MiB together")
         if entry.kind == "link":
-            yield os.readlink(bytes(root / entry.path))
+            yield os.readlink(os.fsencode(above + entry.path))
         elif entry.size_bytes:
-            yield from _read(root / entry.path, entry.size_bytes)
+            yield from _read(above + entry.path, entry.size_bytes)
 
 
-def _read(path: Path, size_bytes: int) -> Iterator[bytes]:
-    with path.open("rb") as file:
-        yield from iter(lambda: file.read(CHUNK_BYTES), b"")
+def _read(path: str, size_bytes: int) -> Iterator[bytes]:
+    with open(path, "rb", buffering=0) as file:
+        yield from iter(lambda: file.read(min(size_bytes + 1, CHUNK_BYTES)), b"")
         if file.tell() != size_bytes:
             raise ValueError(f"{path} has changed while it was read")
 
 
-def _mode_of(path: Path) -> int:
+def _mode_of(mode: int) -> int:
     """Return permission bits that are equal under the usual umasks. Private and world-writable files stay so."""
-    mode = path.stat().st_mode if path.exists() else 0o755
     kept = 0o777 if mode & 0o002 else 0o755 if mode & 0o077 else 0o700
     return kept if mode & 0o100 else kept & 0o666
 
 
-def _walk(root: Path, folder: Path, mount_points: Mapping[str, PathKind]) -> Iterator[TreeEntry]:
-    """Yield the entries below `folder`, parents first, without sockets, pipes and devices."""
-    names = {*os.listdir(folder)} - EXCLUDED_NAMES if folder.exists() else set()
-    names |= {each.relative_to(folder).parts[0] for each in map(Path, mount_points) if folder in each.parents}
-    for path in (folder / each for each in sorted(names)):
-        name = path.relative_to(root).as_posix()
-        if kind := mount_points.get(str(path)):
+def list_entries(root: Path, mount_points: Mapping[str, PathKind]) -> list[TreeEntry]:
+    """Return the entries below a folder, parents first, without sockets, pipes and devices; none for a file.
+
+    Raises OSError, and ValueError if there are too many.
+    """
+    entries = [] if root.is_file() else list(islice(_walk(str(root), "", mount_points), MAX_FILES + 1))
+    if len(entries) > MAX_FILES:
+        raise ValueError(f"it has more than {MAX_FILES:,} files and folders")
+    return entries
+
+
+def _walk(folder: str, prefix: str, mount_points: Mapping[str, PathKind]) -> Iterator[TreeEntry]:
+    names = {*os.listdir(folder)} - EXCLUDED_NAMES if os.path.exists(folder) else set()
+    above = os.path.join(folder, "")
+    needed = {each.removeprefix(above).partition("/")[0] for each in mount_points if each.startswith(above)}
+    for each in sorted(names | needed):
+        path, name = above + each, prefix + each
+        if kind := mount_points.get(path):
             yield TreeEntry(name, "file" if kind == "file" else "folder", 0o755)
-        elif path.is_symlink():
-            yield TreeEntry(name, "link", 0o777, len(os.readlink(bytes(path))))
-        elif path.is_file():
-            yield TreeEntry(name, "file", _mode_of(path), path.stat().st_size)
-        elif kind_of(str(path)) != "other":
-            yield TreeEntry(name, "folder", _mode_of(path))
-            yield from _walk(root, path, mount_points)
+            continue
+        found = os.lstat(path) if each in names or os.path.lexists(path) else None
+        if found is None or S_ISDIR(found.st_mode):
+            yield TreeEntry(name, "folder", _mode_of(found.st_mode) if found else 0o755)
+            yield from _walk(path, f"{name}/", mount_points)
+        elif S_ISLNK(found.st_mode):
+            yield TreeEntry(name, "link", 0o777, len(os.readlink(os.fsencode(path))))
+        elif S_ISREG(found.st_mode):
+            yield TreeEntry(name, "file", _mode_of(found.st_mode), found.st_size)
 
 
-def _is_empty(root: Path, mount_points: Mapping[str, PathKind]) -> bool:
-    own = (each for each in _walk(root, root, mount_points) if str(root / each.path) not in mount_points)
-    return root.is_dir() and all(each.kind == "folder" for each in own)
-
-
-def _plain_entries(root: Path) -> list[ArchiveEntry]:
+def _plain_entries(root: Path, below: Sequence[TreeEntry]) -> list[ArchiveEntry]:
     """Return a small path in the format of node.model.folder_archives; nothing if that cannot express it."""
-    below = [*_walk(root, root, {})] if root.is_dir() else []
     if any(each.kind == "link" for each in below):
         return []
     entries = []

@@ -14,8 +14,9 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
-from node.cli.compose.packing import read_content
+from node.cli.compose.packing import list_entries, read_content
 from node.engine.project_mounts import describe_delivery
 from node.engine.tree_sync import StagedTree, read_record, sync_tree
 from node.model import SecretMount
@@ -40,7 +41,11 @@ def stage(volume: Path, files: Files | Path, secret: str = "") -> StagedTree:
     """Stage a version in which git tracks all files but those in `up` and `data`."""
     project = files if isinstance(files, Path) else put(Path(tempfile.mkdtemp(dir=volume.parent)), files)
     staged = StagedTree(Path(tempfile.mkdtemp(dir=volume.parent)), repr(files), secret)
-    staged.unpack(io.BytesIO(b"".join(read_content(project, {}, lambda path: not path.startswith(("up/", "data/"))))))
+    entries = [
+        replace(each, is_tracked=each.kind != "folder" and not each.path.startswith(("up/", "data/")))
+        for each in list_entries(project, {})
+    ]
+    staged.unpack(io.BytesIO(b"".join(read_content(project, entries))))
     return staged
 
 
@@ -110,7 +115,8 @@ def test_only_a_rollback_takes_back_untracked_files(volume: Path, secret: str, l
 
 def test_volume_of_release_0_5_keeps_its_files_and_learns_which_are_tracked(volume: Path, tmp_path: Path) -> None:
     archive = MAGIC + b'["a","file",420,1]\n1["b","file",420,1]\n1'
-    assert b"".join(read_content(put(tmp_path / "project", {"a": "1", "b": "1"}), {})) == archive
+    project = put(tmp_path / "project", {"a": "1", "b": "1"})
+    assert b"".join(read_content(project, list_entries(project, {}))) == archive
     files = dict.fromkeys("ab", (hashlib.sha256(b"1").hexdigest(), 0o644, 1))
     record = {"version": "old", "files": files, "pending": {}, "initial": ["a", "b"]}
     (put(volume, {"a": "1", "b": "1"}) / RECORD_NAME).write_bytes(msgspec.msgpack.encode(record))
