@@ -1678,8 +1678,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "renamed service starts while its predecessor still stops",
         "node.plan.leader.services.dependencies",
-        " and write_same_data(service, other):",
-        " and False:",
+        "if write_same_data(service, other):",
+        "if False:",
         SERVICES,
     ),
     Bug(

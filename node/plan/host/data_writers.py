@@ -41,6 +41,7 @@ class DataWriter:
         self.row, self.image, self.given = row, split_image(row.launch.image)[0], command_line(row.launch)
         self.places = {name: _place_of(row, name, shared) for name in written_sources(row.launch)}
         self.uses_shared_storage = any(each.host_id is None for each in self.places.values())
+        self.has_only_local_volumes = not self.uses_shared_storage and not any(map(is_folder, self.places))
         named = server_in(command or self.given)
         possible = database_kind(self.image) if may_run_server(self.given) else None
         self.kind = None if "--sentinel" in self.given else named or possible

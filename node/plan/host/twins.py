@@ -4,6 +4,7 @@ Twins on different hosts, with shared storage, follow the one-bit mutual exclusi
 Exclusion Problem", part II): a container starts only if the state shows `awaits_twin` for its twin, and not for itself.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -44,13 +45,15 @@ class Twins:
         self._starting = {row.uuid for row in active} - self._running
         self._inherited = InheritedMounts(state)
         self._writers: dict[int, DataWriter] = {}
+        self._by_volume: dict[int | None, Mapping[str | None, list[Container]]] = {}
+        """For each host, its containers by the volumes that they write to; under None, those that may reach any."""
 
     def holds_back(self, row: Container) -> Steps[TwinWait | None]:
         """Return why a container must not start yet, or None if it may. Yields only to let other tasks run."""
         if row.uuid in self._running or not is_wanted(row) or not (mine := self._writer(row)).places:
             return None
         wait = None
-        for other in self._neighbours(row, on_all_hosts=mine.uses_shared_storage):
+        for other in self._neighbours(mine, row):
             yield
             name = contested_data(mine, self._writer(other))
             if name and self._has_priority(other, row):
@@ -70,14 +73,31 @@ class Twins:
             self._writers[row.id] = DataWriter(self._inherited.effective(row), command, self._shared)
         return self._writers[row.id]
 
-    def _neighbours(self, row: Container, *, on_all_hosts: bool) -> list[Container]:
-        """Return the other containers with mounts that could run beside `row`."""
+    def _neighbours(self, mine: DataWriter, row: Container) -> list[Container]:
+        """Return the other containers that could run beside `row`, and might write to the same files."""
+        if mine.has_only_local_volumes:
+            by_volume = self._index_of(row.host_id)
+            found = {each.id: each for name in (None, *mine.places) for each in by_volume.get(name, ())}
+            others = [found[each] for each in sorted(found)]
+        else:
+            others = self._with_mounts(row.host_id, row.environment_id if mine.uses_shared_storage else None)
+        return [other for other in others if other.id != row.id and not self._are_ordered(row, other)]
+
+    def _index_of(self, host_id: int | None) -> Mapping[str | None, list[Container]]:
+        if host_id not in self._by_volume:
+            index = self._by_volume[host_id] = defaultdict[str | None, list[Container]](list)
+            for row in self._with_mounts(host_id, None):
+                for name in writer.places if (writer := self._writer(row)).has_only_local_volumes else (None,):
+                    index[name].append(row)
+        return self._by_volume[host_id]
+
+    def _with_mounts(self, host_id: int | None, environment_id: int | None) -> list[Container]:
+        """Return the containers with mounts that are on a host, or anywhere in an environment."""
         return [
-            other
-            for other in self._state.containers.values()
-            if other.host_id == row.host_id or (on_all_hosts and other.environment_id == row.environment_id)
-            if other.launch.data_volumes or other.launch.data_volumes_from_launch_configs
-            if other.id != row.id and other.removed is None and not self._are_ordered(row, other)
+            row
+            for row in self._state.containers.values()
+            if (row.host_id == host_id or row.environment_id == environment_id) and row.removed is None
+            if row.launch.data_volumes or row.launch.data_volumes_from_launch_configs
         ]
 
     def _are_ordered(self, row: Container, other: Container) -> bool:

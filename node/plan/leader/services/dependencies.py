@@ -80,12 +80,14 @@ def wait_for_previous_writer(plan: PlanBuilder, service: Service) -> Steps[bool]
 
     That is so when a service is renamed, and when that is rolled back.
     """
-    watched = [each for release in plan.state.stacks[service.stack_id].releases[-1:] for each in release.watched]
+    releases = plan.state.stacks[service.stack_id].releases
+    watched = releases[-1].watched if releases else ()
     if service.state != "activating" or service.id not in watched:
         return False
-    for other in filter(None, map(plan.state.services.get, watched)):
+    others = filter(None, map(plan.state.services.get, watched))
+    for other in [each for each in others if each.state in ("deactivating", "removing")]:
         yield
-        if other.state in ("deactivating", "removing") and write_same_data(service, other):
+        if write_same_data(service, other):
             set_status(plan, service, service.state, f"waits for {other.name} to stop, which writes to the same data")
             return True
     return False
