@@ -1,14 +1,15 @@
 """Where Docker listens, which version of its API Corral speaks, and a client for blocking calls outside the Engine."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from inspect import signature
-from typing import Any
+from typing import Any, Protocol
 
 import docker
 import docker.errors
 from docker.constants import MINIMUM_DOCKER_API_VERSION
 from docker.types import ContainerConfig
+from trio import CapacityLimiter
 
 from node.engine.errors import engine_error
 from node.installation.container import DOCKER_SOCKET, on_host
@@ -66,3 +67,11 @@ def open_docker(url: str = DEFAULT_URL) -> Iterator[docker.APIClient]:
             yield client
     except (docker.errors.DockerException, OSError) as error:
         raise engine_error(error) from error
+
+
+class DockerCall(Protocol):
+    """Runs a function with Docker's client in a thread, of `limiter` if that is given. Raises EngineError."""
+
+    async def __call__[T](
+        self, call: Callable[[docker.APIClient], T], *, limiter: CapacityLimiter | None = None
+    ) -> T: ...

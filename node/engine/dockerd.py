@@ -8,7 +8,6 @@ An `external_id` is Docker's id of a container, and a `uuid` is Corral's. A buil
 
 import hashlib
 import logging
-import math
 import socket
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
@@ -30,12 +29,13 @@ from node.engine.creating import create_container
 from node.engine.data_facts import DataInspector
 from node.engine.data_folders import find_folders, measure_fullest
 from node.engine.errors import engine_error
+from node.engine.events import follow_events
 from node.engine.foreign_containers import find_foreign_writer, list_compose_containers
 from node.engine.image_identity import ImageIdentities
 from node.engine.image_store import DockerImages
 from node.engine.images import fetch_registry_digest, pull_image, verify_origin
 from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, network_of, parse_created_container
-from node.engine.job_stops import JobStops, is_run_once
+from node.engine.job_stops import JobStops
 from node.engine.log_limits import LogLimits
 from node.engine.networks import ensure_network, explain_leaked_port, find_address_holder, remove_network
 from node.engine.pools.links import adopt_new
@@ -47,6 +47,7 @@ from node.engine.restarts import RestartDetector
 from node.engine.second_servers import SecondServerGuard, find_second_servers
 from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
+from node.engine.stopping import ContainerStopper
 from node.engine.streaming import DockerStreams
 from node.engine.volumes import (
     ensure_volumes,
@@ -92,12 +93,6 @@ lazy from node.engine.stacks import DockerStacks
 
 CALLS_AT_ONCE = 8
 PULLS_AT_ONCE = 3
-STOPS_AT_ONCE = 64
-"""Thread limit for stop calls, which mostly wait and must not take the threads of other calls."""
-LONGEST_STOP_CALL = 10.0
-"""Longest stop timeout passed to Docker, in seconds.  Longer stops are polled, so that they hold no thread."""
-STOP_POLL_RANGE = (0.1, 2.0)
-"""Minimum and maximum seconds between two polls of a container during a long stop."""
 OOM_BURST_MS = 10_000
 """OOM kills in one container within this time count as one, since each counted kill is a write to the Raft log."""
 RECONNECT_AFTER = 1.0
@@ -170,9 +165,7 @@ class DockerEngine:
         """For searches of folders, which hang on a network file system whose server is away."""
         self._inspector = DataInspector(host_root)
         self._inspections = WeakValueDictionary[str, trio.CapacityLimiter]()
-        self._stop_records = trio.CapacityLimiter(CALLS_AT_ONCE)
-        """For the records of stopped jobs: a hanging data disk must not take the threads that a fence needs."""
-        self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
+        self._stopper = ContainerStopper(self._call, self._job_stops)
         self._streams = trio.CapacityLimiter(8)
         self._streaming = DockerStreams(url, self._call, (CLUSTER_LABEL, cluster_id))
         self.local_images = DockerImages(url, self._call, self._identities, resolv_dir.with_name("images"), host_root)
@@ -386,67 +379,9 @@ class DockerEngine:
         self._invalidate(external_id)
 
     async def stop(self, external_id: str, timeout: float) -> None:
-        """Stop a container, and kill it if it still runs after `timeout` seconds. A missing container is no error.
-
-        With a timeout of 0 it gets only SIGKILL. Docker's stop sends the stop signal even then, and a quick program
-        exits with 0 on it. For that reason, a run-once container whose stop cannot be recorded is killed as well.
-        """
-
-        def kill(client: docker.APIClient) -> None:
-            with suppress(docker.errors.APIError):  # For example, it has exited. The stop reports any real failure.
-                client.kill(external_id)
-            client.stop(external_id, 0)
-
-        try:
-            if timeout == 0 or not await self._may_signal(external_id, timeout):
-                await self._call(kill, limiter=self._stops)
-            elif timeout <= LONGEST_STOP_CALL:
-                await self._call(lambda client: client.stop(external_id, math.ceil(timeout)), limiter=self._stops)
-            elif not await self._exits_after_signal(external_id, timeout):
-                await self._call(lambda client: client.stop(external_id, 0), limiter=self._stops)
-        except EngineError as error:
-            if error.code != "not-found":
-                raise
+        """Stop a container, and kill it if it still runs after `timeout` seconds. A missing container is no error."""
+        await self._stopper.stop(external_id, timeout)
         self._invalidate(external_id)
-
-    async def _may_signal(self, external_id: str, timeout: float) -> bool:
-        """Return whether a container may get its stop signal; a run-once one only after its run is recorded."""
-        found = await self._call(lambda client: client.inspect_container(external_id), limiter=self._stops)
-        if not is_run_once(found):
-            return True
-        if not found["State"]["Running"]:
-            return False  # The signal could reach a run that is just starting.
-        reason = "the disk does not respond"
-        with trio.move_on_after(timeout):
-            try:
-                record = self._job_stops.record
-                await trio.to_thread.run_sync(record, found, limiter=self._stop_records, abandon_on_cancel=True)
-            except OSError as error:
-                reason = str(error)
-            else:
-                return True
-        log.warning("%s is killed, because its stop cannot be recorded: %s", found["Name"].lstrip("/"), reason)
-        return False
-
-    async def _exits_after_signal(self, external_id: str, timeout: float) -> bool:
-        """Send a container its stop signal; return whether this run of it ends within `timeout` seconds."""
-
-        def signal(client: docker.APIClient) -> str:
-            found = client.inspect_container(external_id)
-            try:
-                client.kill(external_id, found["Config"].get("StopSignal") or "SIGTERM")
-            except docker.errors.APIError:
-                if client.inspect_container(external_id)["State"]["Running"]:
-                    raise
-            return str(found["State"]["StartedAt"])
-
-        started, begun = await self._call(signal, limiter=self._stops), trio.current_time()
-        while (waited := trio.current_time() - begun) < timeout:
-            await trio.sleep(min(max(STOP_POLL_RANGE[0], waited / 10), STOP_POLL_RANGE[1], timeout - waited))
-            found = await self._call(lambda client: client.inspect_container(external_id), limiter=self._stops)
-            if not found["State"]["Running"] or found["State"]["StartedAt"] != started:
-                return True
-        return False
 
     async def remove(self, external_id: str) -> None:
         """Remove a container, and its anonymous volumes that hold no data.
@@ -630,7 +565,7 @@ class DockerEngine:
             wake()
 
         async def pump(filters: dict[str, Any], on_event: Callable[[dict[str, Any]], None]) -> None:
-            await self._pump(filters, on_event)
+            await follow_events(self._call, filters, on_event, self._streams)
             nursery.cancel_scope.cancel()
 
         async with trio.open_nursery() as nursery:
@@ -658,30 +593,6 @@ class DockerEngine:
                     self._invalidate(each)
                     wake()
             await trio.sleep(max(VOLUME_POLL_INTERVAL, 20 * (trio.current_time() - began)))
-
-    async def _pump(self, filters: dict[str, Any], on_event: Callable[[dict[str, Any]], None]) -> None:
-        """Pass on the engine's events until it stops."""
-        stream: Any = await self._call(lambda client: client.events(decode=True, filters=filters))
-
-        def read() -> None:
-            try:
-                for event in stream:
-                    trio.from_thread.run_sync(on_event, event)
-            except Exception as error:
-                # The engine stopped, the stream was closed, or an event could not be parsed: start to listen again.
-                log.debug("the events ended: %r", error)
-
-        async def close_when_cancelled() -> None:
-            try:
-                await trio.sleep_forever()
-            finally:
-                with suppress(Exception):  # The client fails to close a stream that it takes for closed.
-                    stream.close()  # Wakes the reader thread.
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(close_when_cancelled)
-            await trio.to_thread.run_sync(read, limiter=self._streams, abandon_on_cancel=True)
-            nursery.cancel_scope.cancel()
 
     async def _call[T](
         self, call: Callable[[docker.APIClient], T], *, limiter: trio.CapacityLimiter | None = None

@@ -13,12 +13,12 @@ import shutil
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any
 
 import docker
 import docker.errors
 import trio
 
+from node.engine.client import DockerCall
 from node.engine.own_containers import ROLE_LABEL
 from node.engine.volumes import OWNER_LABEL, remove_volume
 from node.installation.container import IS_IMAGE
@@ -77,9 +77,6 @@ copy $server
 sync -f /data/*
 [ $LAST = no ] || digest
 """
-
-DockerCall = Callable[[Callable[[docker.APIClient], Any]], Awaitable[Any]]
-"""Runs a function with a Docker client in a worker thread, and returns the function's result."""
 
 
 class RsyncCopier:

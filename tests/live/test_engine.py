@@ -15,8 +15,9 @@ from msgspec.structs import replace
 
 from node.capabilities.volumes.contents import check_data
 from node.commands import CreateContainer, ReportHost
-from node.engine.dockerd import LONGEST_STOP_CALL, STOPS_AT_ONCE, DockerEngine
+from node.engine.dockerd import DockerEngine
 from node.engine.project_mounts import _decrypt
+from node.engine.stopping import LONGEST_STOP_CALL, STOPS_AT_ONCE
 from node.engine.volume_files import DockerVolumeFiles
 from node.model import DeviceRequest, HostFacts, PortBinding, VolumeOptions
 from node.plan.host.missing_data import ExpectedData

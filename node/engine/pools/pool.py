@@ -11,8 +11,9 @@ import docker
 import docker.errors
 import trio
 
+from node.engine.client import DockerCall
 from node.engine.pools import btrfs, links
-from node.engine.rsync import MOVE_LABEL, DockerCall
+from node.engine.rsync import MOVE_LABEL
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import on_host
 from node.ports import EngineError

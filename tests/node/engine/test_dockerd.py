@@ -19,11 +19,12 @@ from msgspec.structs import FieldInfo
 
 from node.capabilities.orchestrators.swarm.docker_api import DockerSwarm
 from node.engine.client import NEWEST_API as NEWEST, choose_api, open_docker
-from node.engine.dockerd import STOPS_AT_ONCE, DockerEngine
+from node.engine.dockerd import DockerEngine
 from node.engine.inspecting import parse_created_container
 from node.engine.job_stops import JobStops
 from node.engine.networks import MTU_OPTION
 from node.engine.raw import connect_raw
+from node.engine.stopping import STOPS_AT_ONCE
 from node.model import DeviceRequest, LaunchConfig, PortBinding, Ulimit
 from node.ports import ContainerSpec, EngineContainer, EngineError, NetworkSpec
 from node.state.jobs import START_ONCE
