@@ -2,12 +2,12 @@
 
 import math
 import time
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
 import click
 
-from node.cli.commands.volume_backups import backups_if_any, list_volumes, mixed_backups_warning, pool_snapshots
+from node.capabilities.volumes.plan.restores import plan_clone_data
+from node.cli.commands.volume_backups import backups_if_any, list_volumes, pool_snapshots
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
@@ -20,68 +20,24 @@ from node.cli.waiting import wait_for_services
 from node.model.volume_backups import LIVE_WARNING
 
 
-def _groups(volumes: Sequence[Json], *, by_writers: bool) -> list[list[Json]]:
-    """Group volumes by consistency group and, with `by_writers`, by every container that writes to them."""
-
-    def ties(volume: Json) -> set[str]:
-        return {volume["consistencyGroup"], *(volume["writers"] if by_writers else ())}
-
-    groups: list[list[Json]] = []
-    for volume in volumes:
-        tied = [group for group in groups if any(ties(each) & ties(volume) for each in group)]
-        groups = [group for group in groups if group not in tied]
-        groups.append([*(each for group in tied for each in group), volume])
-    return groups
-
-
-def _newest_whole(group: Sequence[Json], snapshots: Sequence[Json]) -> dict[str, Json]:
-    """Return the snapshots of the newest backup that has all volumes of `group`, by volume; empty if there is none."""
-    titles, backups = {each["volume"] for each in group}, defaultdict[tuple[str, str], dict[str, Json]](dict)
-    for each in snapshots:
-        if each["volume"] in titles and not each.get("isTorn"):
-            backups[each.get("backup") or each["id"], each["host"]][each["volume"]] = each
-    whole = (each for each in backups.values() if each.keys() == titles)
-    return max(whole, key=lambda backup: max(each["time"] for each in backup.values()), default={})
-
-
-def pick_clone_snapshots(volumes: Sequence[Json], snapshots: Sequence[Json]) -> dict[str, Json]:
-    """Return the snapshot for each of `volumes` that has one. All volumes of a container come from one backup.
-
-    If containers share a volume and no backup has all of theirs, each consistency group takes its own newest backup.
-    """
-    chosen: dict[str, Json] = {}
-    for group in _groups(volumes, by_writers=True):
-        if whole := _newest_whole(group, snapshots):
-            chosen |= whole
-            continue
-        for part in _groups(group, by_writers=False):
-            chosen |= _newest_whole(part, snapshots)
-    return chosen
-
-
 def _plan_restores(session: ApiSession, source: str, names: Mapping[str, str]) -> tuple[list[Json], list[str]]:
     """Return the restore tasks for the clone's volumes `names`, and lines that describe them. Raises CliError."""
     known, snapshots = list_volumes(session), pool_snapshots(session)
     if not names.keys() <= {each["volume"] for each in snapshots}:
         snapshots += backups_if_any(session)
-    volumes = [each for each in known if each["volume"] in names]
-    homes = {each["volume"]: each["host"] for each in volumes}
-    if spread := [each["volume"] for each in volumes if each["host"] != homes[each["volume"]]]:
+    try:
+        plan = plan_clone_data(known, snapshots, names, session.environment["uuid"])
+    except ValueError as error:
         why = "a clone can take the data of only one host for each volume"
-        raise CliError(f"several hosts have a volume {clean(spread[0])}", why, "clone the stack without --with-data")
-    own = [each for each in snapshots if each["environment"] == session.environment["uuid"]]
-    if not (chosen := pick_clone_snapshots(volumes, own)):
+        raise CliError(clean(str(error)), why, "clone the stack without --with-data") from None
+    if not plan.snapshots:
         raise CliError(f"there is no backup of {source}", None, f"make one with `node volume backup {source}`")
-    by_host = defaultdict[str, dict[str, str]](dict)
-    for title, snapshot in chosen.items():
-        # A snapshot of a file system exists only on its host. A backup goes where the source's rules have put its data.
-        by_host[snapshot["host"] if snapshot["mode"] == "snapshot" else homes[title]][names[title]] = snapshot["id"]
     tasks = [
         {"operation": "restore", "hostId": _live_host(session, host), "volumes": list(ids), "snapshots": ids}
-        for host, ids in by_host.items()
+        for host, ids in plan.restores.items()
     ]
-    lines = list(_describe_data(names, chosen))
-    lines += (f"Warning: {each}" for each in mixed_backups_warning(volumes, chosen))
+    lines = list(_describe_data(names, plan.snapshots))
+    lines += (f"Warning: {each}" for each in plan.warnings)
     return tasks, lines
 
 

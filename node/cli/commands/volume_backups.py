@@ -5,12 +5,12 @@ Hosts run the tasks, so these commands can be interrupted at any time.
 
 import math
 import time
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import click
 
+from node.capabilities.volumes.plan.restores import consistency_group, latest_snapshot, mixed_backups_warning
 from node.cli.commands.volume_repository import find_repository, snapshots_in
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
@@ -75,52 +75,6 @@ def describe_snapshot(snapshot: Json) -> str:
     return f"snapshot {snapshot['id'][:8]} of {render_moment(snapshot['time'] / 1000, time.time())}{warning}"
 
 
-def _consistency_group(known: Sequence[Json], volume: Json) -> list[Json]:
-    """Return `volume` and the others to which the same containers write, such as a database's data and its log."""
-    key = volume.get("consistencyGroup")
-    return [each for each in known if each["consistencyGroup"] == key] if key else [volume]
-
-
-def _latest(
-    snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str, *, alone: bool = False
-) -> Json | None:
-    """Return a volume's latest snapshot, preferring those of this environment.
-
-    Unless the volume is restored `alone`, backups of its whole consistency group are preferred to later ones of a part.
-    If several hosts have a volume of this name, only snapshots from the same host count. Torn ones never do: their
-    backup has not finished.
-    """
-    snapshots = [each for each in snapshots if not each.get("isTorn")]
-    title, host = volume["volume"], volume["host"]
-    is_per_host = sum(each["volume"] == title for each in known) > 1
-    own = [each for each in snapshots if each["volume"] == title and (each["host"] == host or not is_per_host)]
-    saved = {(each.get("backup"), each["volume"]) for each in snapshots}
-    group = [volume] if alone else _consistency_group(known, volume)
-
-    def rank(snapshot: Json) -> tuple[bool, bool, int]:
-        is_whole = all((snapshot.get("backup"), each["volume"]) in saved for each in group)
-        return snapshot["environment"] == environment, is_whole, snapshot["time"]
-
-    return max(own, key=rank, default=None)
-
-
-def mixed_backups_warning(known: Sequence[Json], chosen: Mapping[str, Json]) -> list[str]:
-    """Return a warning for each container to which the `chosen` snapshots, by volume, give data of several times.
-
-    `known` lists the volumes of one host. Consistency groups are checked too, since their containers may be gone.
-    """
-    related = defaultdict[str, list[str]](list)
-    for each in known:
-        for key in filter(None, (each["consistencyGroup"], *each["writers"])):
-            related[key].append(each["volume"])
-    mixed = list[str]()
-    for titles in dict.fromkeys(map(tuple, related.values())):
-        backups = {chosen[title].get("backup") or title if title in chosen else None for title in titles}
-        if len(backups) > 1:
-            mixed.append(", ".join(titles))
-    return [f"{each} may not be of the same instant, which corrupts a database that spans them" for each in mixed]
-
-
 def newer_snapshot_notes(snapshots: Sequence[Json], chosen: Mapping[str, Json]) -> list[str]:
     """Return a line for each volume with a later snapshot than the `chosen` one, which its group lacks."""
     lines = []
@@ -133,18 +87,6 @@ def newer_snapshot_notes(snapshots: Sequence[Json], chosen: Mapping[str, Json]) 
             command = f"node volume restore {title} --only --snapshot {newest['id'][:8]}"
             lines.append(f"{title} has a NEWER {describe_snapshot(newest)}: if it stands alone, use `{command}`")
     return lines
-
-
-def pick_rescue_snapshot(
-    snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str
-) -> Json | None:
-    """Return the snapshot from which to restore `volume` of a dead host: its latest, or None if it has none.
-
-    Only snapshots taken in the environment with the uuid `environment` count, since a volume of the same name elsewhere
-    holds other data. `known` lists all volumes of the environment: if several hosts have one of this name, only
-    snapshots from the volume's own host count. Backups of the volume's whole consistency group are preferred.
-    """
-    return _latest([each for each in snapshots if each["environment"] == environment], known, volume, environment)
 
 
 def run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
@@ -266,7 +208,7 @@ def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | N
     """Return the volume that a restore replaces or creates; for a service, the first of its consistency group."""
     row = session.find("host", host).row if host else None
     found = [each for each in _matching(known, text) if row is None or each["hostId"] == row["id"]]
-    if found and any(each not in _consistency_group(known, found[0]) for each in found):
+    if found and any(each not in consistency_group(known, found[0]) for each in found):
         names = ", ".join(f"{each['host']}:{each['volume']}" for each in found[:10])
         raise CliError(f"{clean(text)} matches several volumes", clean(names), "name one of them")
     if found:
@@ -294,7 +236,7 @@ def pick_snapshots(
         snapshots = [each for each in snapshots if backup and each.get("backup") == backup]
     chosen = {}
     for volume in group:
-        if (found := _latest(snapshots, known, volume, environment, alone=len(group) == 1)) is None:
+        if (found := latest_snapshot(snapshots, known, volume, environment, alone=len(group) == 1)) is None:
             advice = "; to restore a volume without the others, stop its service and add --only" if group[1:] else ""
             what = f"there is no such backup of {clean(volume['volume'])}"
             raise CliError(what, None, f"see `node volume snapshots`{advice}")
@@ -327,8 +269,8 @@ def restore(
     """
     known, environment = list_volumes(session), session.environment["uuid"]
     target = _target(session, known, volume, host)
-    group = [target] if only else _consistency_group(known, target)
-    if volume in target["users"] and group != _consistency_group(known, target):
+    group = [target] if only else consistency_group(known, target)
+    if volume in target["users"] and group != consistency_group(known, target):
         raise click.UsageError("--only needs the name of a volume")
     listed = _candidates(session, snapshot, None if snapshot or len(group) > 1 else target["volume"])
     chosen, lines = pick_snapshots(listed, known, group, snapshot, environment), []

@@ -5,15 +5,14 @@ from collections.abc import Mapping, Sequence
 
 import click
 
+from node.capabilities.volumes.plan.restores import plan_rescue
 from node.cli.commands.standbys import describe_failover, run_failover
 from node.cli.commands.volume_backups import (
     backups_if_any,
     confirm_plan,
     describe_snapshot,
     list_volumes,
-    mixed_backups_warning,
     newer_snapshot_notes,
-    pick_rescue_snapshot,
     run_tasks,
 )
 from node.cli.commands.volume_moves import host_names
@@ -24,16 +23,6 @@ from node.cli.options import connection_options, follow_options, output_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, Json, pass_session
 from node.cli.waiting import wait_for_services
-
-
-def newer_standbys(standbys: Sequence[Json], latest: dict[str, Json | None]) -> list[Json]:
-    """Return the standbys whose copy is newer than the backup of any of its volumes. `latest` is by Docker's name."""
-
-    def is_newer(row: Json) -> bool:
-        backups = [latest.get(name) for name in row["volumes"]]
-        return any(each is None or each["time"] <= row["copiedTS"] for each in backups)
-
-    return [row for row in standbys if row["copyHostId"] and is_newer(row)]
 
 
 def _usable_standbys(session: ApiSession, dead: NamedRow) -> list[Json]:
@@ -66,27 +55,16 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     and what they wrote later is lost.  Should HOST come back, it is refused, and stops its containers.
     """
     known, dead, target = list_volumes(session), session.find("host", host), session.find("host", to)
-    listed, own = (
-        backups_if_any(session),
-        [each for each in known if each["hostId"] == dead.id and not each["isShared"]],
-    )
-    latest = {each["name"]: pick_rescue_snapshot(listed, known, each, session.environment["uuid"]) for each in own}
-    standbys = newer_standbys(_usable_standbys(session, dead), latest)
-    copied = {name for row in standbys for name in row["copiedVolumes"]}
-    taken = {each["volume"] for each in known if each["hostId"] == target.id}
-    chosen, lost = {}, []
-    for each in (each for each in own if each["name"] not in copied):
-        if (title := each["volume"]) not in taken and (snapshot := latest[each["name"]]):
-            chosen[title] = snapshot
-        else:
-            lost.append(f"{title} ({f'{target.names[0]} has its own' if title in taken else 'no backup'})")
+    listed, usable, uuid = backups_if_any(session), _usable_standbys(session, dead), session.environment["uuid"]
+    plan = plan_rescue(known, listed, usable, dead_id=dead.id, target_id=target.id, environment=uuid)
+    standbys, chosen, lost = plan.failovers, plan.restores, plan.lost
     _check_worthwhile(dead, lost, is_any_saved=bool(chosen or standbys), lose_data=lose_data)
-    lines = [line for row in standbys for line in _describe_standby(row, latest, host_names(session), target)]
+    lines = [line for row in standbys for line in _describe_standby(row, plan.latest, host_names(session), target)]
     for title, snapshot in chosen.items():
         lines += [
             f"{title} comes to {target.names[0]} from {describe_snapshot(snapshot)}; what was written since is lost"
         ]
-    lines += mixed_backups_warning([each for each in own if each["name"] not in copied], chosen)
+    lines += plan.warnings
     lines += newer_snapshot_notes(listed, chosen)
     lines += [f"This is given up, and its services start empty: {', '.join(lost)}"] if lost else []
     lines += _describe_removal(dead.names[0], target.names[0])

@@ -6,8 +6,8 @@ from typing import Any, Literal
 
 import pytest
 
+from node.capabilities.volumes.plan.restores import pick_clone_snapshots
 from node.capabilities.volumes.plan.snapshots import VolumeSnapshot
-from node.cli.commands.stack_clones import pick_clone_snapshots
 from node.commands import ReportVolumeTask
 from node.model import DEFAULT_ENVIRONMENT_ID
 from tests.fakes.sealed import FixedRepository

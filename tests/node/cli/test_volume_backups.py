@@ -2,11 +2,11 @@
 
 import pytest
 
+from node.capabilities.volumes.plan.restores import pick_rescue_snapshot
 from node.cli.commands.volume_backups import (
     group_for_backup,
     mixed_backups_warning,
     newer_snapshot_notes,
-    pick_rescue_snapshot,
     pick_snapshots,
 )
 from node.cli.errors import CliError
