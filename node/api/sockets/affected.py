@@ -23,7 +23,7 @@ from node.api.derived.conditions import reported_condition
 from node.api.derived.domains import DomainRow, DomainRows, domain_rows
 from node.api.derived.index import Index
 from node.api.resources.output import id_of, is_visible
-from node.model import TABLES, Change, Container, Host, Service, State, Table
+from node.model import TABLES, Change, Container, GitSource, Host, Service, Standby, State, Table
 from node.plan.engine_health import is_engine_responsive
 from node.state.tables.drains import is_past_drain_deadline
 from node.state.traffic.domains import backend_service_ids
@@ -161,12 +161,17 @@ def _with_derived(call: Call, changes: Iterable[Change], before: State | None) -
             yield from _drained_hosts(call.state, new)
         elif isinstance(new, Service) and _stack_condition_inputs(new) != _stack_condition_inputs(old):
             yield Change("stacks", new.stack_id)
-        elif change.table in ("git_sources", "standbys") and new is None:
+        elif change.table in ("git_sources", "standbys") and (new is None or _stack_fields(old) != _stack_fields(new)):
             yield Change("stacks", change.id)
         elif isinstance(new, Host) and old is not None and _host_condition_inputs(old) != _host_condition_inputs(new):
             for row in call.index.containers_of_host.get(new.id, ()):
                 yield Change("containers", row.id)
                 yield from _owners(row, condition_changed=True)
+
+
+def _stack_fields(row: GitSource | Standby | None) -> object:
+    """Return what a stack shows of its git source or standby."""
+    return (row.every_ms, row.wanted_host_id) if isinstance(row, Standby) else row is not None
 
 
 def _host_condition_inputs(host: Host) -> object:

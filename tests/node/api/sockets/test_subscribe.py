@@ -198,6 +198,16 @@ async def test_stack_is_told_when_a_service_of_it_is_upgraded(autojump_clock: Mo
             assert stack["data"]["resource"]["state"] == state
 
 
+async def test_stack_is_told_when_its_standby_is_set_changed_and_ended(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        one.with_shop()
+        peer = await one.open()
+        for seconds in (60, 30, 0):
+            one.apply(UpdateStack(id=1, standby_seconds=seconds))
+            [stack] = [frame for frame in await heard(peer) if frame["resourceType"] == "environment"]
+            assert stack["data"]["resource"]["standbySeconds"] == seconds
+
+
 async def test_drained_host_is_told_with_each_change_of_what_moves_away(autojump_clock: MockClock) -> None:
     def progress(frames: list[dict[str, Any]]) -> list[tuple[str, str]]:
         hosts = {frame["resourceId"]: frame["data"]["resource"] for frame in frames if frame["resourceType"] == "host"}
