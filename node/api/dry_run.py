@@ -13,5 +13,5 @@ async def dry_run(state: State, command: AnyCommand, now: int) -> tuple[State, D
     applied = await off_loop(lambda: apply(state, command, at=at, admits=True))
     result = applied.result
     if isinstance(result, Refused):
-        raise RefusedError(result.code, result.message, result.field, result.missing)
+        raise RefusedError.of(result)
     return applied.state, result, applied.changes

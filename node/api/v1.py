@@ -25,8 +25,10 @@ from node.api.calls.ids import ADMIN_ACCOUNT, format_id
 from node.api.calls.times import format_time
 from node.api.compose_projects import check_no_compose_project
 from node.api.definitions import BY_PATH, DEFINITIONS, LINKED_ONLY
+from node.api.definitions.change_plans import CHANGE_PLAN, has_change_plan, plan_effects
 from node.api.definitions.definition import Definition, Effect, Role
 from node.api.definitions.projects import PROJECT
+from node.api.definitions.remedies import refusal_error
 from node.api.definitions.stack_plans import (
     DRY_RUN,
     IF_PLAN,
@@ -158,8 +160,7 @@ class Api:
         except ApiError as error:
             response = error.response()
         except RefusedError as refused:
-            extra = {"missing": refused.missing} if refused.missing else {}
-            response = ApiError(refused.code, str(refused), field=refused.field, extra=extra).response()
+            response = refusal_error(refused).response()
         except Unavailable as missing:
             response = unavailable_error(missing).response()
         if exchange.audited is not None:
@@ -428,6 +429,9 @@ class Api:
         try:
             is_privileged = not is_restricted and confinement is None
             await check_required_volumes(call, command, is_privileged=is_privileged)
+            if DRY_RUN in call.query and has_change_plan(command):
+                exchange.audited = None
+                return 200, render(call, CHANGE_PLAN, await plan_effects(call, change.row, command))
             if asks_for_plan(call):
                 plan = await plan_stack(call, command)
                 if DRY_RUN in call.query:
@@ -508,7 +512,12 @@ async def _plan(
 
 
 def _check_has_plan(call: Call, planned: methods.Submission | methods.Operation | Json) -> None:
-    if asks_for_plan(call) and not (isinstance(planned, methods.Submission) and planned.definition is STACK):
+    if not asks_for_plan(call):
+        return
+    if not isinstance(planned, methods.Submission):
+        raise plan_unsupported_error()
+    is_supported = IF_PLAN not in call.query if has_change_plan(planned.command) else planned.definition is STACK
+    if not is_supported:
         raise plan_unsupported_error()
 
 

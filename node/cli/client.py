@@ -16,7 +16,7 @@ from functools import cache, partial
 from typing import Any
 lazy from compression import zstd
 
-from node.cli.errors import CliError, ContactLost, NoNode, abandon_flags
+from node.cli.errors import CliError, ContactLost, NoNode, abandon_flags, unquoted_remedies
 from node.cli.output import render_moment
 from node.cli.reach import Target
 from node.cli.trust import explain_verify_error, make_trust_context, read_authority
@@ -321,6 +321,8 @@ def _may_have_happened(method: str, error: Mapping[str, Any]) -> bool:
 
 
 def _advice(error: Mapping[str, Any]) -> str | None:
+    if remedies := unquoted_remedies(error, error.get("detail")):
+        return remedies
     if error.get("fieldName") == "abandonData":
         flags = abandon_flags(error.get("missing") or ["NAME"])
         return f"mount that data as before; to go on without it, which leaves it on its host, add {flags}"

@@ -6,7 +6,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 4 pr
 import shlex
 import shutil
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import IO, Any
 
 import click
@@ -35,6 +35,12 @@ def say(text: str, file: IO[Any] | None = None) -> None:
 def abandon_flags(names: Iterable[str]) -> str:
     """Return the options that give up the data with these names."""
     return clean(shlex.join(word for name in dict.fromkeys(names) for word in ("--abandon-data", name)))
+
+
+def unquoted_remedies(body: Mapping[str, Any], text: str | None) -> str:
+    """Return the commands of the remedies in a problem or an error of the API, except those that its `text` quotes."""
+    commands = (f"`{each['command']}`" for each in body.get("remedies") or ())
+    return clean(", or ".join(each for each in commands if each not in (text or "")))
 
 
 class CliError(click.ClickException):

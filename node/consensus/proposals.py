@@ -191,7 +191,7 @@ class Proposals:
                 # The leader refuses changes now, but it may have taken an earlier copy.
                 raise OutcomeUnknown(f"the change was not confirmed: {why}; an earlier attempt may still happen")
             case Refused() as refused:
-                raise RefusedError(refused.code, refused.message, refused.field, refused.missing)
+                raise RefusedError.of(refused)
             case None if self._blocked is not None:
                 raise OutcomeUnknown(f"the change was not confirmed: {self._blocked}; it may still happen")
             case None:

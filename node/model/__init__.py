@@ -23,6 +23,7 @@ from node.model.login_providers import *
 from node.model.orchestration import *
 from node.model.pull_tasks import *
 from node.model.redeploys import *
+from node.model.remedies import *
 from node.model.results import *
 from node.model.row import *
 from node.model.schedules import *

@@ -8,6 +8,8 @@ from collections.abc import Iterable
 
 import msgspec
 
+from node.model.remedies import Remedy
+
 MAX_MESSAGE = 400
 """The longest stored refusal message, in characters. The state keeps thousands, and each may quote huge input."""
 MAX_MISSING = 10
@@ -32,6 +34,8 @@ class Refused(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True,
     """The input field that caused the refusal, if any."""
     missing: tuple[str, ...] = ()
     """The names that the list `field` lacks for the command to be accepted; at most MAX_MISSING."""
+    remedies: tuple[Remedy, ...] = ()
+    """The actions that the user can take instead, or first."""
 
 
 Result = Done | Refused
@@ -40,16 +44,30 @@ Result = Done | Refused
 class RefusedError(Exception):
     """The state refuses a command: nothing is changed.  Fields as in Refused."""
 
-    def __init__(self, code: str, message: str, field: str | None = None, missing: Iterable[str] = ()) -> None:
+    def __init__(
+        self,
+        code: str,
+        message: str,
+        field: str | None = None,
+        missing: Iterable[str] = (),
+        *,
+        remedies: Iterable[Remedy] = (),
+    ) -> None:
         super().__init__(message)
         self.code = code
         self.field = field
         self.missing = tuple(dict.fromkeys(missing))[:MAX_MISSING]
+        self.remedies = tuple(remedies)
+
+    @classmethod
+    def of(cls, refused: Refused) -> RefusedError:
+        """Return the exception for a stored result."""
+        return cls(refused.code, refused.message, refused.field, refused.missing, remedies=refused.remedies)
 
     @property
     def refused(self) -> Refused:
         """The result to store."""
-        return Refused(code=self.code, message=_shorten(str(self)), field=self.field, missing=self.missing)
+        return Refused(self.code, _shorten(str(self)), self.field, self.missing, self.remedies)
 
 
 def _shorten(message: str) -> str:

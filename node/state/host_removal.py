@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from node.commands import RemoveHost
 from node.lists import abbreviate
-from node.model import Host, OrchestratorStatus, RefusedError, State, Volume, control_plane_of
+from node.model import Host, OrchestratorStatus, RefusedError, Remedy, State, Volume, control_plane_of, rescue_remedy
 from node.state.resources.standbys import StandbyView, all_standbys
 from node.state.resources.volumes import is_within, service_exists, shared_folders
 from node.state.rules.databases import is_known_server
@@ -125,7 +125,8 @@ def check_safe_to_remove(state: State, host: Host) -> None:
     if data := summarize_data(state, host.id):
         safe = "keep the host, or move its data first (`node host drain --with-data`)"
         message = f"only {host.name} has {data}: {safe}; to give it up, add loseData=true"
-        raise RefusedError("Conflict", message, "loseData")
+        remedies = () if host.up else lost_host_remedies(state, host)
+        raise RefusedError("Conflict", message, "loseData", remedies=remedies)
     if why := why_needed(state, host):
         raise RefusedError("Conflict", f"{why}; to go on all the same, add loseData=true", "loseData")
 
@@ -171,18 +172,37 @@ def lost_host_advice(state: State, host: Host, *, has_data: bool, stack_id: int 
 
     With `stack_id`, only that stack's failover is named.
     """
-    copied = (each for each in all_standbys(state) if each.primary is host and each.holder) if has_data else ()
+    copied = _copied_from(state, host) if has_data else ()
     failovers = abbreviate([describe_failover(each) for each in copied if stack_id in (None, each.row.id)], MAX_NAMED)
     return "; ".join(
         filter(None, (failovers and f"if you cannot wait, {failovers}", _last_resort(state, host, has_data)))
     )
 
 
+def lost_host_remedies(state: State, host: Host) -> tuple[Remedy, ...]:
+    """Return the ways to bring back the data of a host that is down: its stacks' failovers, and then its rescue."""
+    failovers = tuple(map(_failover_remedy, _copied_from(state, host)[:MAX_NAMED]))
+    return (*failovers, rescue_remedy(host.id, host.name)) if _has_repository(state, host) else failovers
+
+
+def _copied_from(state: State, host: Host) -> list[StandbyView]:
+    return [each for each in all_standbys(state) if each.primary is host and each.holder]
+
+
+def _has_repository(state: State, host: Host) -> bool:
+    repositories = state.backup_repositories.values()
+    return any(each.environment_id == host.environment_id and each.removed is None for each in repositories)
+
+
+def _failover_remedy(view: StandbyView) -> Remedy:
+    return Remedy("fail-over", "environment", view.stack.id, view.stack.name)
+
+
 def describe_failover(view: StandbyView) -> str:
     """Return the command that starts a stack without its primary, and what that loses."""
-    name, holder = view.stack.name, view.holder and view.holder.name
+    command, holder = _failover_remedy(view).command, view.holder and view.holder.name
     moment = datetime.fromtimestamp(view.copied_at // 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
-    text = f"`node stack failover {name}` starts it on {holder}, and loses the writes after {moment}"
+    text = f"`{command}` starts it on {holder}, and loses the writes after {moment}"
     if view.primary is None or view.primary.up or view.primary.since is None:
         return text
     seconds = max(0, view.primary.since - view.copied_at) // 1000
@@ -190,7 +210,6 @@ def describe_failover(view: StandbyView) -> str:
 
 
 def _last_resort(state: State, host: Host, has_data: bool) -> str:
-    repositories = state.backup_repositories.values() if has_data else ()
-    if any(each.environment_id == host.environment_id and each.removed is None for each in repositories):
-        return f"only if it is lost for good, `node volume rescue {host.name} --to HOST` restores its backups"
+    if has_data and _has_repository(state, host):
+        return f"only if it is lost for good, `{rescue_remedy(host.id, host.name).command}` restores its backups"
     return f"only if it is lost for good, `node host rm {host.name}`{' says what goes with it' if has_data else ''}"

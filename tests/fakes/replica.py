@@ -100,8 +100,8 @@ class FakeReplica:
         self.submitted.append(command)
         applied = apply(self._state, command, at=self.now, admits=True)
         match applied.result:
-            case Refused(code=code, message=message, field=field, missing=missing):
-                raise RefusedError(code, message, field, missing)
+            case Refused() as refused:
+                raise RefusedError.of(refused)
             case Done() as done:
                 self._state = applied.state
                 for listener in self.listeners:

@@ -16,6 +16,7 @@ from node.api.definitions.balancers import LOAD_BALANCER_SERVICE, PORT_RULE
 from node.api.definitions.balances import BALANCE
 from node.api.definitions.catalog import CATALOG_SOURCES
 from node.api.definitions.certificates import CERTIFICATE
+from node.api.definitions.change_plans import CHANGE_EFFECT, CHANGE_PLAN
 from node.api.definitions.client_configs import CLIENT_CONFIG
 from node.api.definitions.clouds import MACHINES
 from node.api.definitions.cluster import (
@@ -73,7 +74,10 @@ from node.api.definitions.pull_tasks import PULL_TASK
 from node.api.definitions.recovery import RECOVER_INPUT, RECOVERY_PLAN
 from node.api.definitions.registries import REGISTRY, REGISTRY_CREDENTIAL
 from node.api.definitions.releases import RELEASES
+from node.api.definitions.remedies import REMEDY
+from node.api.definitions.rescues import RESCUES
 from node.api.definitions.second_factors import SECOND_FACTORS
+from node.api.definitions.secret_uses import SECRET_USE
 from node.api.definitions.secrets import SECRETS
 from node.api.definitions.self_upgrade import CLUSTER_UPGRADES
 from node.api.definitions.service_networks import SERVICE_NETWORK
@@ -136,7 +140,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     STANDBY, FAILOVER_INPUT,
     DEVICE_REQUEST, CLIENT_CONFIG, SWARM_RECOVERY, ETCD_RECOVERY, PROBLEM, FORECAST, FORECAST_EFFECT,
     BALANCE, DOMAIN, HOST_DATA, STACK_PLAN, ULIMIT, VOLUME_OPTIONS, LOAD_BALANCER_SERVICE, PORT_RULE, SERVICE_NETWORK,
-    HOST_DEMOTION,
+    HOST_DEMOTION, REMEDY, *RESCUES, CHANGE_EFFECT, CHANGE_PLAN, SECRET_USE,
     *STATE_BACKUPS, *CATALOG_SOURCES, *ALERTS, DOMAIN_OPTIONS, JOB_SCHEDULE, JOB_RUN,
     WEBHOOK, REDEPLOY, REDEPLOY_STEP, UPGRADE_PACE, *RELEASES, *STACK_SPECS, *SECOND_FACTORS, LOGIN_APPROVAL,
     CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, SUBSCRIBE, COMPOSE_PROJECT, *UNSUPPORTED,

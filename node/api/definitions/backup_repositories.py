@@ -28,7 +28,8 @@ from node.model.secret_purposes import repository_purpose
 from node.runtime.checkpoints import with_checkpoints
 from node.runtime.slices import in_slices
 from node.state.resources.volumes import is_within, shared_folders
-from node.state.tables.backup_repositories import MAX_LOCATION, check_location
+from node.state.rules.backups import DEFAULT_SETTINGS
+from node.state.tables.backup_repositories import MAX_LOCATION, check_location, repository_of
 
 PASSWORD_LOST = "its password is lost, because the last host that could read it is gone: set the repository again"
 """The message shown on a repository whose encrypted password no host can decrypt any more."""
@@ -61,7 +62,13 @@ def _values(call: Call, row: BackupRepository) -> Values:
     message = PASSWORD_LOST if row.secret is None and row.removed is None else None
     values = common_values(row, kind="backupRepository", owner=row.environment_id, state=row.state, message=message)
     values = {**values, "checked": row.checked_at or None, "checkFailure": row.check_failure or None}
-    return {**values, **dict.fromkeys(_KEYS), "backup": row.backup, "location": row.location}
+    return {
+        **values,
+        **dict.fromkeys(_KEYS),
+        "backup": row.backup,
+        "defaultBackup": DEFAULT_SETTINGS,
+        "location": row.location,
+    }
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -104,6 +111,13 @@ async def _snapshots(call: Call, row: BackupRepository, data: Input) -> Snapshot
     return SnapshotList([each for each in found if sees_all or each.environment == own])
 
 
+async def describe_backups(call: Call, environment_id: int) -> list[Values]:
+    """Return the snapshots in an environment's repository as the API shows them; none if it has no repository."""
+    if (row := repository_of(call.state, environment_id)) is None:
+        return []
+    return list(msgspec.to_builtins(await call.node.repositories.list_snapshots(row.location, row.secret)))
+
+
 async def find_volumes(call: Call, environment_id: int) -> list[HostVolume]:
     """Return the volumes of an environment that can be backed up, each with its host."""
     return await in_slices(volumes_in(call.state, environment_id))
@@ -111,8 +125,13 @@ async def find_volumes(call: Call, environment_id: int) -> list[HostVolume]:
 
 async def list_volumes(call: Call, row: BackupRepository | Standby, data: Input) -> VolumeList:
     """Answer the action `volumes`."""
-    found = await find_volumes(call, row.environment_id)
-    return VolumeList([_volume_values(call.state, each) async for each in with_checkpoints(found)])
+    return VolumeList(await describe_volumes(call, row.environment_id))
+
+
+async def describe_volumes(call: Call, environment_id: int) -> list[Values]:
+    """Return the volumes of an environment that can be backed up, as the API shows them."""
+    found = await find_volumes(call, environment_id)
+    return [_volume_values(call.state, each) async for each in with_checkpoints(found)]
 
 
 def _volume_values(state: State, found: HostVolume) -> Values:
@@ -142,6 +161,7 @@ BACKUP_REPOSITORY = Definition(
         ),
         "checkFailure": define("string", NULLABLE, is_filter=False, description="why the last check failed, if it did"),
         "checked": define("date", NULLABLE, description="when the last `restic check` ended"),
+        "defaultBackup": define("map[string]", description="the settings that apply where `backup` has none"),
         "location": define(
             "string",
             CREATE | REQUIRED,

@@ -25,6 +25,7 @@ from node.api.definitions.host_roles import ROLE_ACTIONS, ROLES, role_name
 from node.api.definitions.local_images import IMAGE_ACTIONS
 from node.api.definitions.networking import labels_named, physical_host_of
 from node.api.definitions.orchestration import drain_waits_for, status_values
+from node.api.definitions.rescues import PLAN_RESCUE
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
 from node.api.definitions.usage import USAGE_FILE
@@ -281,6 +282,7 @@ HOST = Definition(
         Action("remove", _INACTIVE, output="host", command=_remove),
         *ROLE_ACTIONS,
         *MOVE_ACTIONS,
+        PLAN_RESCUE,
         BIND_ACTION,
         *HOST_STREAMS,
         *IMAGE_ACTIONS,

@@ -10,6 +10,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Values, define
 from node.api.definitions.field_flags import NULLABLE
+from node.api.definitions.remedies import remedy_values
 from node.capabilities.monitoring.plan.problems.problem import Problem, ProblemKind, Severity
 
 
@@ -38,6 +39,7 @@ def _values(call: Call, row: Problem) -> Values:
         "affects": list(row.affects),
         "cause": _cause_of(call, row),
         "kind": row.kind,
+        "remedies": remedy_values(row.remedies),
         "severity": row.severity,
         "since": row.since,
         "subjectId": format_id(subject.type, subject.id),
@@ -64,6 +66,7 @@ PROBLEM = Definition(
         "cause": define("string", NULLABLE, description="the id of the problem that causes this one"),
         "id": define("string", description="the problem's id, which is the same on all hosts while the problem lasts"),
         "kind": define("enum", options=get_args(ProblemKind)),
+        "remedies": define("array[remedy]", description="the actions that may end the problem, the preferred first"),
         "severity": define("enum", options=get_args(Severity)),
         "since": define("date"),
         "subjectId": define("string", NULLABLE, description="the id of the resource that has the problem"),

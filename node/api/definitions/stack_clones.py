@@ -5,18 +5,21 @@ files, webhooks or git source, a later deployment would bring back what was left
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace as replace_fields
 
+import msgspec
 from msgspec.structs import asdict, replace
 
 from node.api.calls.call import Call
-from node.api.definitions.backup_repositories import find_volumes
+from node.api.definitions.backup_repositories import describe_backups, describe_volumes, find_volumes
 from node.api.definitions.common import LABEL_CHARS, REMOVAL_STATES, STACK_STATES
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
-from node.api.definitions.field_flags import CREATE, REQUIRED
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.api.definitions.stack_changes import plan_change, services_in
+from node.api.definitions.standbys import pool_snapshots
 from node.capabilities.volumes.plan.backups import HostVolume
+from node.capabilities.volumes.plan.restores import CloneDataPlan, plan_clone_data
 from node.commands import CreateStack
 from node.compose.project import Project, UpgradeStrategy, named_volumes, to_compose_service
 from node.http.server.errors import ApiError
@@ -157,15 +160,33 @@ def _clone(call: Call, row: Stack, data: Input) -> Deferred:
     return build
 
 
-def _plan_values(call: Call, clone: StackClone) -> Values:
+async def _plan_data(call: Call, owner: int, names: Mapping[str, str]) -> CloneDataPlan:
+    known, snapshots = await describe_volumes(call, owner), msgspec.to_builtins(await pool_snapshots(call, owner))
+    if not names.keys() <= {each["volume"] for each in snapshots}:
+        snapshots += await describe_backups(call, owner)
+    try:
+        return await off_loop(lambda: plan_clone_data(known, snapshots, names, call.state.environments[owner].uuid))
+    except ValueError as error:
+        raise ApiError("Conflict", f"{error}, and a clone takes the data of one: clone without data") from None
+
+
+async def _describe(call: Call, row: Stack, data: Input) -> Values:
+    clone = await _plan_clone(call, row, data | {"forRestore": data["forRestore"] or data["planData"]})
     plan = clone.plan
-    return {"leftOut": plan.left_out, "services": clone.running, "volumes": plan.volumes, "warnings": plan.warnings}
+    restores = _data_values(await _plan_data(call, row.environment_id, plan.volumes)) if data["planData"] else None
+    values = {"leftOut": plan.left_out, "services": clone.running, "volumes": plan.volumes, "warnings": plan.warnings}
+    return values | {"restores": restores}
+
+
+def _data_values(plan: CloneDataPlan) -> Values:
+    tasks = [{"host": host, "snapshots": ids} for host, ids in plan.restores.items()]
+    return {"tasks": tasks, "snapshots": list(plan.snapshots.values()), "warnings": plan.warnings}
 
 
 _STATES = frozenset(STACK_STATES) - REMOVAL_STATES
 CLONE_ACTIONS = (
     Action("clone", _STATES, input="cloneInput", output="environment", command=_clone, status=201, creates=True),
-    Action("planclone", _STATES, input="cloneInput", output="clonePlan", answer=_plan_clone, status=200),
+    Action("planclone", _STATES, input="cloneInput", output="clonePlan", answer=_describe, status=200),
 )
 STACK_CLONES = (
     Definition(
@@ -179,6 +200,9 @@ STACK_CLONES = (
                 default=False,
                 description="whether the clone stays stopped, so that its volumes can be restored first",
             ),
+            "planData": define(
+                "boolean", CREATE, default=False, description="whether `planclone` also plans these `restores`"
+            ),
         },
         acl={"admin": "c", "project": "c"},
     ),
@@ -187,13 +211,26 @@ STACK_CLONES = (
         plural="clonePlans",
         fields={
             "leftOut": define("array[string]", description="the settings that the clone does not get"),
+            "restores": define("cloneDataPlan", NULLABLE, description="with `planData`, how its volumes are filled"),
             "services": define("array[string]", description="the services that are to run"),
             "volumes": define("map[string]", description="the clone's volumes, by their source's name in snapshots"),
             "warnings": define("array[string]", description="what may still lead the clone to its source"),
         },
         acl={"admin": "", "project": ""},
-        values=_plan_values,
+        values=lambda call, row: row,
         is_ephemeral=True,
+    ),
+    Definition(
+        id="cloneDataPlan",
+        plural="cloneDataPlans",
+        fields={
+            "tasks": define(
+                "array[json]", description="the `volumeTask`s to run: the name of the `host`, and its `snapshots`"
+            ),
+            "snapshots": define("array[json]", description="the source's newest snapshots, as in a `snapshotList`"),
+            "warnings": define("array[string]", description="the volumes that get data of different times"),
+        },
+        acl={"admin": "", "project": ""},
     ),
 )
 """The request and response types of `clone` and `planclone`."""

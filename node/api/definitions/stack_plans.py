@@ -93,8 +93,10 @@ def asks_for_plan(call: Call) -> bool:
 
 
 def plan_unsupported_error() -> ApiError:
-    """Return the error for `dryRun` or `ifPlan` on a request that neither creates nor upgrades a stack."""
-    return ApiError("InvalidOption", f"{DRY_RUN} and {IF_PLAN} are only for making and upgrading stacks", field=DRY_RUN)
+    """Return the error for `dryRun` or `ifPlan` on a request that has no plan."""
+    others = f"{DRY_RUN} also for rollbacks, removing stacks and services, and removing or deactivating environments"
+    detail = f"{DRY_RUN} and {IF_PLAN} are only for making and upgrading stacks; {others}"
+    return ApiError("InvalidOption", detail, field=DRY_RUN)
 
 
 async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:

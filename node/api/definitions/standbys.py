@@ -21,7 +21,8 @@ from node.state.resources.standbys import StandbyView, all_standbys, needed_besi
 _ACTIVE = frozenset({"active"})
 
 
-def _values(call: Call, row: Standby) -> Values:
+def standby_values(call: Call, row: Standby) -> Values:
+    """Return the fields of a standby."""
     state, view = call.state, standby_of(call.state, row.id)
     assert view is not None
     why, target, copy = why_unprotected(state, view, call.node.now_ms()), choose_standby(state, view), row.copy
@@ -127,7 +128,7 @@ STANDBY = Definition(
     rows=rows_of("standbys"),
     find=find_in("standbys"),
     may_see=may_see_owned,
-    values=_values,
+    values=standby_values,
 )
 FAILOVER_INPUT = Definition(
     id="failoverInput",

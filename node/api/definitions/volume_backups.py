@@ -30,7 +30,7 @@ from node.runtime.checkpoints import with_checkpoints
 from node.runtime.slices import in_slices
 from node.state.host_removal import MAX_NAMED
 from node.state.rules.backups import MAX_COMMAND, BackupSchedule, container_settings, read_schedule
-from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
+from node.state.tables.backup_repositories import required_repository
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
 
 
@@ -131,8 +131,7 @@ async def _check_own_snapshots(call: Call, command: CreateVolumeTask) -> None:
     environment = call.state.environments[command.environment_id]
     listed = await pool_snapshots(call, environment.id)
     if not all(any(each.id.startswith(volume.snapshot) for each in listed) for volume in command.volumes):
-        if (row := repository_of(call.state, command.environment_id)) is None:
-            raise ApiError("Conflict", NO_REPOSITORY)
+        row = required_repository(call.state, command.environment_id)
         only = command.volumes[0].title if len(command.volumes) == 1 else ""
         listed += await call.node.repositories.list_snapshots(row.location, row.secret, volume=only)
     for volume in command.volumes:

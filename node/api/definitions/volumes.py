@@ -36,7 +36,7 @@ from node.api.derived.rows import (
     volumes_of_host,
     volumes_on,
 )
-from node.capabilities.volumes.plan.backups import last_backups
+from node.capabilities.volumes.plan.backups import due_backups, last_backups
 from node.commands import ForgetVolume, RenameVolume
 from node.http.server.errors import ApiError
 from node.model import Container, Host, Service, State, Volume
@@ -62,11 +62,16 @@ def _last_backups(index: Index) -> Generator[None, None, dict[tuple[int, str | N
     return (yield from last_backups(index.state))
 
 
+def _due_backups(index: Index) -> Generator[None, None, dict[tuple[int | None, str | None], int]]:
+    return (yield from due_backups(index.state))
+
+
 def prepare_volumes(index: Index, host_id: int) -> Iterator[None]:
     """Compute a host's volumes and their users, with pauses, and cache them in `index`."""
     yield from index.precompute(volumes_on, host_id)
     yield from prepare_users(index)
     yield from index.precompute(_last_backups)
+    yield from index.precompute(_due_backups)
 
 
 def _own(call: Call) -> VolumeLister:
@@ -77,6 +82,7 @@ def volumes_of(call: Call, host_id: int | None = None) -> Iterator[ListedVolume 
     """Yield the volumes of a host (None: of all) ordered by id, with pauses."""
     yield from prepare_users(call.index)
     yield from call.index.precompute(_last_backups)
+    yield from call.index.precompute(_due_backups)
     yield from (
         all_volumes(call.index, _own(call)) if host_id is None else volumes_of_host(call.index, host_id, _own(call))
     )
@@ -142,6 +148,7 @@ def _values(call: Call, row: ListedVolume) -> Values:
         "isPrunable": seen is not None and seen.is_own and not users and row.removed is None and copy is None,
         "isWritten": stored is None or may_be_written(call.state, stored),
         "lastBackup": call.index.found(_last_backups).get((row.host_id, row.engine_name or row.name)),
+        "nextBackup": call.index.found(_due_backups).get((row.host_id, row.engine_name or row.name)),
         "ownerId": format_id("environment", owner.id) if owner and owner.removed is None else None,
         "path": row.path,
         "sizeBytes": seen and seen.size_bytes,
@@ -259,6 +266,7 @@ VOLUME = Definition(
         "isWritten": define("boolean", description="false if its host has seen that no container has written to it"),
         "lastBackup": define("date", NULLABLE, description="when its last successful backup ended"),
         "name": define("string", CREATE | NULLABLE | REQUIRED | UNIQUE, max_length=255),
+        "nextBackup": define("date", NULLABLE, description="when its next scheduled backup is due"),
         "ownerId": define("reference[environment]", NULLABLE, description="the stack that has used it first"),
         "path": define("string", NULLABLE, description="the path of an anonymous volume in its container"),
         "sizeBytes": define(

@@ -10,6 +10,7 @@ from typing import Literal
 
 from node.api.compose_projects import IGNORE_COMPOSE, REQUIRE_ALL_HOSTS
 from node.api.definitions import BY_ID, DEFINITIONS, listed_types
+from node.api.definitions.change_plans import CHANGE_PLAN
 from node.api.definitions.definition import Action, Definition, Field
 from node.api.definitions.stack_plans import DRY_RUN, IF_PLAN, STACK_PLAN
 from node.api.definitions.unsupported import UNSUPPORTED
@@ -62,6 +63,7 @@ _ERROR: Json = {
         "code": {"type": "string", "description": "The kind of error, for programs, such as `NotUnique`."},
         "detail": {"type": ["string", "null"], "description": "What is wrong, for people. Its wording may change."},
         "fieldName": {"type": "string", "description": "The invalid field of the request."},
+        "remedies": {"type": "array", "items": {"type": "object"}, "description": "Actions that help, as `remedy`."},
         "retryAfter": {"type": "integer", "description": "Seconds after which another attempt may succeed."},
         "mayHaveHappened": {"type": "boolean", "description": "With 503: whether the change may have taken effect."},
     },
@@ -115,7 +117,14 @@ _HOST_REMOVAL = (
     _parameter("machine", "query", {"type": "string", "enum": ["destroy", "keep"]}, "Required for a cloud machine."),
 )
 _PERIOD = (_parameter("period", "query", {"type": "string", "enum": ["hour", "day"]}, "How far to look back."),)
+_WITH_CHANGE_PLAN = (
+    *(f"{verb}{each}" for verb in ("delete", "remove", "rollback") for each in ("Environment", "Service")),
+    *(f"{verb}LoadBalancerService" for verb in ("delete", "remove", "rollback")),
+    *(f"{verb}{each}" for verb in ("delete", "remove") for each in ("DnsService", "ExternalService")),
+    *(f"{verb}Project" for verb in ("deactivate", "delete", "remove")),
+)
 _OWN_PARAMETERS = {
+    **dict.fromkeys(_WITH_CHANGE_PLAN, _PLAN[:1]),
     **dict.fromkeys(("createEnvironment", "upgradeEnvironment", "applyEnvironment"), (*_PLAN, *_COMPOSE)),
     "createService": _COMPOSE,
     **dict.fromkeys(("deleteHost", "removeHost"), _HOST_REMOVAL),
@@ -179,7 +188,13 @@ def build_document() -> Json:
 def _add_own_parameters(operation: Json, schemas: _Schemas) -> None:
     own = _OWN_PARAMETERS.get(operation["operationId"], ())
     operation["parameters"] += own
-    if _PLAN[0] in own:
+    if operation["operationId"] in _WITH_CHANGE_PLAN:
+        plan, usual = schemas.resource(CHANGE_PLAN), operation["responses"].get("200")
+        shape = {"anyOf": [usual["content"]["application/json"]["schema"], plan]} if usual else plan
+        operation["responses"]["200"] = _response(
+            f"{'The resource, or the' if usual else 'The'} plan of `{DRY_RUN}`.", shape
+        )
+    elif _PLAN[0] in own:
         operation["responses"]["200"] = _response(f"The plan, with `{DRY_RUN}`.", schemas.resource(STACK_PLAN))
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from node.cli.errors import HAS_PROBLEMS, with_program_name
+from node.cli.errors import HAS_PROBLEMS, unquoted_remedies, with_program_name
 from node.cli.fields import check_filters, matches
 from node.cli.lazy import CliCommand
 from node.cli.options import connection_options, list_options
@@ -60,12 +60,17 @@ def render_problems(rows: Sequence[Json], *, colour: bool) -> list[str]:
             lines.append(f"   so: {what}")
             continue
         if row["severity"] == "notice":
-            lines += [f"notice: {what}", f"   try: {clean(row['advice'])}"]
+            lines += [f"notice: {what}", *_render_advice(row)]
             continue
         is_critical = row["severity"] == "critical"
         head = f"{'!!' if is_critical else ' !'} {what}"
         lines.append(paint(head, "alarm" if is_critical else "moving") if colour else head)
         lines.append(f"   {row['severity']} since {render_moment(row['sinceTS'] / 1000, time.time())}")
         lines += [f"   affects: {clean(', '.join(row['affects']))}"] if row["affects"] else []
-        lines += [f"   try: {clean(row['advice'])}"] if row["advice"] else []
+        lines += _render_advice(row)
     return lines
+
+
+def _render_advice(row: Json) -> list[str]:
+    texts = (row["advice"], unquoted_remedies(row, row["advice"]))
+    return [f"   try: {clean(text)}" for text in texts if text]

@@ -5,7 +5,7 @@ import re
 from msgspec.structs import replace
 
 from node.commands import RemoveBackupRepository, SetBackupRepository, SetBackupSchedule
-from node.model import BackupRepository, Done, RefusedError, State, VolumeTask
+from node.model import BackupRepository, Done, RefusedError, State, VolumeTask, repository_remedy
 from node.state.handlers import handles
 from node.state.rules.backups import check_backup_settings
 from node.state.secrets import check_secret, drop_unused_keys
@@ -37,6 +37,13 @@ def repository_of(tables: Txn | State, environment_id: int) -> BackupRepository 
     """Return the repository of an environment, if it has one."""
     rows = tables.table(BackupRepository).values()
     return next((row for row in rows if row.environment_id == environment_id and row.removed is None), None)
+
+
+def required_repository(tables: Txn | State, environment_id: int) -> BackupRepository:
+    """Return the repository of an environment. Raises RefusedError if it has none."""
+    if (row := repository_of(tables, environment_id)) is None:
+        raise RefusedError("Conflict", NO_REPOSITORY, remedies=[repository_remedy(environment_id)])
+    return row
 
 
 @handles(SetBackupRepository)

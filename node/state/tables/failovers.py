@@ -9,7 +9,7 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from node.commands import CancelVolumeMove, FailOverStack
-from node.model import Done, Host, RefusedError, VolumeMove, VolumeTask
+from node.model import Done, Host, RefusedError, Remedy, VolumeMove, VolumeTask
 from node.state.handlers import handles
 from node.state.resources.standbys import StandbyView, is_sole_copy
 from node.state.tables.standbys import live_standby
@@ -54,7 +54,8 @@ def check_standby(view: StandbyView) -> Host:
     if not host.up:
         raise RefusedError("Conflict", f"{host.name}, which has the copy of {name}, is down: bring it back")
     if host.state != "active":
-        raise RefusedError("Conflict", f"{host.name} takes no containers: run `node host activate {host.name}`")
+        remedy = Remedy("activate-host", "host", host.id, host.name)
+        raise RefusedError("Conflict", f"{host.name} takes no containers: run `{remedy.command}`", remedies=[remedy])
     if not host.pool:
         raise RefusedError("Conflict", f"{host.name} cannot use its pool: see `node problems`")
     return host

@@ -140,7 +140,7 @@ def prefix_refusals(service: str) -> Iterator[None]:
     except RefusedError as error:
         refused = error.refused
         message = f"service {service[:MAX_LABEL]}: {refused.message}"
-        raise RefusedError(refused.code, message, refused.field, refused.missing) from None
+        raise RefusedError.of(msgspec.structs.replace(refused, message=message)) from None
 
 
 def _wanted_link(txn: Txn, stack: Stack, alias: str, target: str, ports: tuple[str, ...]) -> WantedLink:

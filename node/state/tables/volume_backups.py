@@ -11,7 +11,17 @@ from msgspec.structs import replace
 
 from node.commands import CancelVolumeTask, CreateVolumeTask, RemoveHost, ReportVolumeTask
 from node.lists import abbreviate
-from node.model import Done, Host, RefusedError, Service, TaskVolume, Volume, VolumeTask, VolumeTaskConfig
+from node.model import (
+    Done,
+    Host,
+    RefusedError,
+    Service,
+    TaskVolume,
+    Volume,
+    VolumeTask,
+    VolumeTaskConfig,
+    rescue_remedy,
+)
 from node.model.volume_backups import CANCELED
 from node.state.handlers import handles
 from node.state.host_removal import MAX_NAMED, data_on_host, describe_data
@@ -24,7 +34,7 @@ from node.state.resources.volume_users import new_volume
 from node.state.resources.volumes import MAX_NAME, VOLUME_NAME, is_folder, is_within, read_mounts, shared_folders
 from node.state.rules.affinity import allows_host
 from node.state.rules.backups import MAX_COMMAND
-from node.state.tables.backup_repositories import NO_REPOSITORY, record_check, repository_of
+from node.state.tables.backup_repositories import record_check, repository_of, required_repository
 from node.state.tables.environments import live_environment
 from node.state.tables.hosts import host_by_node, remove_host
 from node.state.txn import Txn
@@ -54,10 +64,11 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
     """Queue a backup or restore for a host. If an identical task is pending, return that task instead."""
     live_environment(txn, command.environment_id)
     host = _host_in(txn, command.environment_id, command.host_id)
-    if _needs_repository(txn, command, host) and repository_of(txn, command.environment_id) is None:
-        raise RefusedError("Conflict", NO_REPOSITORY)
+    if _needs_repository(txn, command, host):
+        required_repository(txn, command.environment_id)
     if not host.up:
-        raise RefusedError("Conflict", f"{host.name} is down: if that is for good, see `node volume rescue --help`")
+        message = f"{host.name} is down: if that is for good, see `node volume rescue --help`"
+        raise RefusedError("Conflict", message, remedies=[rescue_remedy(host.id, host.name)])
     counts = range(1) if command.operation == "check" else range(1, MAX_TASK_VOLUMES + 1)
     if len(command.volumes) not in counts or len(command.command) > MAX_COMMAND:
         limits = f"1 to {MAX_TASK_VOLUMES} volumes, and a command of at most {MAX_COMMAND} characters"
@@ -157,7 +168,7 @@ def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     left = [each for each in data_on_host(view, dead.id) if each.volume.name not in names]
     if left and not command.lose_data:
         lost = ", ".join(describe_data(view, left)[:MAX_NAMED])
-        raise RefusedError("Conflict", f"only {dead.name} has {lost}: to give that up, add loseData=true")
+        raise RefusedError("Conflict", f"only {dead.name} has {lost}: to give that up, add loseData=true", "loseData")
     for service_id in sorted({each.service_id for each in command.volumes}):
         service = txn.table(Service).get(service_id)
         if service is None or service.removed is not None:

@@ -345,6 +345,27 @@ def _scheduled(state: State, host_id: int | None = None) -> Steps[list[_Schedule
     return found
 
 
+def _wait_for_next(state: State, each: _Scheduled, schedule: BackupSchedule) -> tuple[int, int]:
+    """Return the time from which a schedule waits for its next backup, and for how many milliseconds."""
+    since = _created(state, each.row) if each.last is None else each.last.created
+    wait = _due_after(schedule, since) - since
+    if each.last is None or each.last.has_failed:
+        wait = min(wait, FIRST_MS if each.last is None else RETRY_MS)
+    return since, wait
+
+
+def due_backups(state: State) -> Steps[dict[tuple[int | None, str | None], int]]:
+    """Return when the next scheduled backup of each volume is due, by host id and the volume's name."""
+    found: dict[tuple[int | None, str | None], int] = {}
+    for each in (yield from _scheduled(state)) if state.backup_repositories else ():
+        yield
+        if not isinstance(each.schedule, str) and repository_of(state, each.row.environment_id):
+            due = sum(_wait_for_next(state, each, each.schedule))
+            for key in ((each.row.host_id, volume.name) for volume in each.volumes):
+                found[key] = min(due, found.get(key, due))
+    return found
+
+
 def next_backup(
     state: State, host: Host, now: int, skipped: Collection[int] = ()
 ) -> Steps[tuple[int, CreateVolumeTask] | None]:
@@ -362,10 +383,7 @@ def next_backup(
             continue  # It would be refused, and keep the others waiting.
         if _is_on_trial(state, each.row) or (schedule.mode == "stopped" and has_not_been_healthy(each.row)):
             continue
-        since = _created(state, each.row) if each.last is None else each.last.created
-        wait = _due_after(schedule, since) - since
-        if each.last is None or each.last.has_failed:
-            wait = min(wait, FIRST_MS if each.last is None else RETRY_MS)
+        since, wait = _wait_for_next(state, each, schedule)
         command = CreateVolumeTask(
             uuid="",
             environment_id=host.environment_id,

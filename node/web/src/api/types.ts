@@ -219,6 +219,7 @@ export interface BackupRepository extends Resource {
   readonly checkedTS: number | null;
   readonly created: string | null;
   readonly createdTS: number | null;
+  readonly defaultBackup: Readonly<Record<string, string>>;
   readonly description: string | null;
   readonly kind: string | null;
   readonly knownHosts: string | null;
@@ -315,10 +316,21 @@ export interface Certificate extends Resource {
   readonly version: string;
 }
 
+export interface ChangeEffect extends Resource {
+  readonly count: number;
+  readonly fate: "breaks" | "goes" | "comes" | "stays";
+  readonly kind: "member" | "apiKey" | "stack" | "service" | "container" | "domain" | "port" | "rule" | "unservedPort" | "link" | "release" | "webhook" | "gitSource" | "standby" | "secret" | "certificate" | "registry" | "backupRepository" | "volume" | "anonymousVolume";
+  readonly names: readonly string[];
+}
+
 export interface ChangeMemberInput extends Resource {
   readonly externalId: string;
   readonly externalIdType: "github_user" | "github_org" | "github_team" | "rancher_id" | "ldap_user" | "ldap_group" | "openldap_user" | "openldap_group" | "oidc_user" | "oidc_group" | null;
   readonly role: "member" | "owner" | "readonly" | "restricted" | null;
+}
+
+export interface ChangePlan extends Resource {
+  readonly effects: readonly ChangeEffect[];
 }
 
 export interface ChangeSecretInput extends Resource {
@@ -334,13 +346,21 @@ export interface ClientConfig extends Resource {
   readonly url: string;
 }
 
+export interface CloneDataPlan extends Resource {
+  readonly snapshots: readonly unknown[];
+  readonly tasks: readonly unknown[];
+  readonly warnings: readonly string[];
+}
+
 export interface CloneInput extends Resource {
   readonly forRestore: boolean;
   readonly name: string;
+  readonly planData: boolean;
 }
 
 export interface ClonePlan extends Resource {
   readonly leftOut: readonly string[];
+  readonly restores: CloneDataPlan | null;
   readonly services: readonly string[];
   readonly volumes: Readonly<Record<string, string>>;
   readonly warnings: readonly string[];
@@ -1797,7 +1817,8 @@ export interface Problem extends Resource {
   readonly advice: string | null;
   readonly affects: readonly string[];
   readonly cause: string | null;
-  readonly kind: "no-leader" | "paused" | "host-down" | "docker-down" | "tunnel-down" | "disk-full" | "host-fault" | "unreachable" | "orchestrator" | "pool" | "service-down" | "service-degraded" | "upgrade-stuck" | "job-failed" | "targets-refuse" | "server-errors" | "release-failed" | "old-files" | "seed-retired" | "container-failed" | "out-of-memory" | "no-spare-voter" | "certificate" | "standby" | "backup" | "machine" | "quota" | "receiver" | "roles" | "alarm";
+  readonly kind: "no-leader" | "paused" | "host-down" | "docker-down" | "tunnel-down" | "disk-full" | "host-fault" | "unreachable" | "orchestrator" | "pool" | "service-down" | "service-degraded" | "upgrade-stuck" | "job-failed" | "targets-refuse" | "server-errors" | "release-failed" | "drained" | "old-files" | "seed-retired" | "container-failed" | "out-of-memory" | "no-spare-voter" | "certificate" | "standby" | "backup" | "machine" | "quota" | "receiver" | "roles" | "alarm";
+  readonly remedies: readonly Remedy[];
   readonly severity: "critical" | "warning" | "notice";
   readonly since: string | null;
   readonly sinceTS: number | null;
@@ -2051,8 +2072,28 @@ export interface ReleaseSummary extends Resource {
   readonly state: "deploying" | "succeeded" | "rolling-back" | "failed" | "superseded";
 }
 
+export interface Remedy extends Resource {
+  readonly action: "activate-host" | "fail-over" | "rescue" | "run-job" | "schedule-backups" | "set-repository" | "stop-following";
+  readonly arguments: Readonly<Record<string, string>>;
+  readonly command: string;
+  readonly resourceId: string;
+  readonly resourceName: string;
+  readonly resourceType: string;
+}
+
 export interface RemoveImageInput extends Resource {
   readonly image: string;
+}
+
+export interface RescueInput extends Resource {
+  readonly hostId: string;
+}
+
+export interface RescuePlan extends Resource {
+  readonly lost: readonly string[];
+  readonly snapshots: readonly unknown[];
+  readonly standbyIds: readonly string[];
+  readonly warnings: readonly string[];
 }
 
 export interface RestartPolicy extends Resource {
@@ -2240,6 +2281,14 @@ export interface SecretMount extends Resource {
   readonly shared: boolean;
   readonly target: string;
   readonly uid: number;
+}
+
+export interface SecretUse extends Resource {
+  readonly accountId: string;
+  readonly instanceId: string | null;
+  readonly name: string;
+  readonly secretId: string;
+  readonly serviceId: string | null;
 }
 
 export interface Service extends Resource {
@@ -2800,6 +2849,8 @@ export interface Volume extends Resource {
   readonly lastBackup: string | null;
   readonly lastBackupTS: number | null;
   readonly name: string | null;
+  readonly nextBackup: string | null;
+  readonly nextBackupTS: number | null;
   readonly ownerId: string | null;
   readonly path: string | null;
   readonly removed: string | null;

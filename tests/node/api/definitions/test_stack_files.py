@@ -201,7 +201,7 @@ async def test_plan_is_applied_only_while_it_holds() -> None:
 @pytest.mark.parametrize(
     "path",
     [
-        "environments/1e1?action=remove&dryRun=true",
+        "environments/1e1?action=deactivateservices&dryRun=true",
         "environments/1e1?action=upgrade&dryRun=1",
         "environments/1e1?action=logs&dryRun=true",
         "services/1s1?action=deactivate&dryRun=true",

@@ -230,3 +230,22 @@ def test_stack_keeps_its_name_while_it_is_deployed() -> None:
         leader.apply(c.UpdateStack(id=1, name="other"))
     leader.run("a")
     leader.apply(c.UpdateStack(id=1, name="other"))
+
+
+@pytest.mark.parametrize("has_release", [False, True])
+def test_problem_of_a_failed_deployment_ends_when_the_stack_stops_following(has_release: bool) -> None:
+    leader = Leader()
+    if has_release:
+        step = leader.begin_release("a")
+        leader.end_release("failed")
+        leader.apply(replace(step, outcome=plan.outcome("failed", "why")))
+    else:
+        leader.run("a", "the file is wrong")
+    [problem] = filter(None, problems_of_releases(leader.replica.state))
+    assert [each.command for each in problem.remedies] == ["node stack git rm shop"]
+    leader.apply(c.RemoveGitSource(id=1))
+    assert not any(problems_of_releases(leader.replica.state))
+    leader.replica.now += 1000
+    leader.apply(c.DeployRelease(id=1, key="own", changes=(c.UpdateService(id=1, scale=3),)))
+    leader.end_release("failed")
+    assert any(problems_of_releases(leader.replica.state))

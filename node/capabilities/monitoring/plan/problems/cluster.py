@@ -18,7 +18,7 @@ from node.capabilities.monitoring.plan.problems.problem import (
 )
 from node.capabilities.state_backups.plan import explain_state_backups
 from node.capabilities.volumes.plan.backups import failing_backups, unscheduled_data
-from node.model import State, host_of_node
+from node.model import Remedy, Service, State, host_of_node, repository_remedy
 from node.plan.authority import describe_progress
 from node.plan.host.problems import read_only_nodes
 from node.plan.host.recovery import describe_fencing
@@ -173,7 +173,9 @@ def problems_of_volume_backups(state: State, now: int) -> Iterator[Problem | Non
                 ProblemSubject("container", row.id, row.title),
             )
             what = f"the backup of {row.title} on {state.hosts[row.host_id or 0].name}: {why}"
-            yield _warning(key, "backup", what, "see `node volume tasks`", since, subject, row.environment_id)
+            found = _warning(key, "backup", what, "see `node volume tasks`", since, subject, row.environment_id)
+            has_repository = repository_of(state, row.environment_id) is not None
+            yield found if has_repository else replace(found, remedies=(repository_remedy(row.environment_id),))
 
 
 def notices_of_unscheduled_data(state: State) -> Iterator[Problem | None]:
@@ -181,15 +183,19 @@ def notices_of_unscheduled_data(state: State) -> Iterator[Problem | None]:
     for container in unscheduled_data(state):
         yield None
         if container is not None and (row := state.services.get(container.service_id or 0)) is not None:
-            name, where = f"{state.stacks[row.stack_id].name}/{row.name}", f"--env 1a{row.environment_id}"
-            advice = (
-                "" if repository_of(state, row.environment_id) else "see `node volume repository set --help`; then "
-            )
-            advice += f"`node volume schedule --every 1d {where}`; "
-            advice += f"if it needs none, `node volume schedule {name} --every never {where}`"
-            what, subject = f"{name} has data, and no scheduled backup", ProblemSubject("service", row.id, name)
-            found = _warning(f"no-backup-{row.id}", "backup", what, advice, row.created, subject, row.environment_id)
-            yield replace(found, severity="notice")
+            yield _unscheduled(state, row)
+
+
+def _unscheduled(state: State, row: Service) -> Problem:
+    name, owner = f"{state.stacks[row.stack_id].name}/{row.name}", row.environment_id
+    daily = Remedy("schedule-backups", "project", owner, arguments=(("every", "1d"), ("env", f"1a{owner}")))
+    never = Remedy("schedule-backups", "service", row.id, name, (("every", "never"), ("env", f"1a{owner}")))
+    advice, first = f"`{daily.command}`; if it needs none, `{never.command}`", daily
+    if repository_of(state, owner) is None:
+        advice, first = f"see `node volume repository set --help`; then {advice}", repository_remedy(owner)
+    what, subject = f"{name} has data, and no scheduled backup", ProblemSubject("service", row.id, name)
+    found = _warning(f"no-backup-{row.id}", "backup", what, advice, row.created, subject, owner)
+    return replace(found, severity="notice", remedies=(first, never))
 
 
 def problems_of_receivers(state: State) -> Iterator[Problem]:

@@ -16,12 +16,12 @@ from node.capabilities.monitoring.plan.problems.problem import (
     Severity,
     key_of_text,
 )
-from node.model import Host, State
+from node.model import Host, State, rescue_remedy
 from node.model.hosts import HostAlarm
 from node.plan.engine_health import ENGINE_PROBLEM_TEXTS, FULL_DISK, is_engine_responsive
 from node.plan.host.problems import host_problems, orchestrator_problem
 from node.plan.tunnel_health import explain_tunnel
-from node.state.host_removal import data_on_host, lost_host_advice
+from node.state.host_removal import data_on_host, lost_host_advice, lost_host_remedies
 from protocol.ids import NodeId
 
 
@@ -48,12 +48,7 @@ def outage_of(state: State, view: LocalView, host: Host, now: int, *, has_data: 
     if host.removed is not None or (upgrade is not None and upgrade.is_moving and upgrade.turn == host.id):
         return None
     if host.is_placeholder:
-        advice = f"keep it off; restore its data: `node volume rescue {name} --to HOST`"
-        advice += f"; or give that up: `node host rm {name} --lose-data`"
-        orchestration = state.environments[host.environment_id].orchestration
-        if orchestration != "cattle" and not data_on_host(state, host.id):  # It is kept for the orchestrator's objects.
-            advice = f"keep it off; run `node {orchestration} recover`, and then `node host rm {name}`"
-        return _problem(host, "host-down", "critical", f"{name} was given up", advice, host.since or host.created)
+        return _given_up(state, host)
     severity: Severity = "critical" if host.state == "active" else "warning"
     if not host.up or host.node in view.silent:
         since = (view.stale_since if host.up else host.since) or host.created
@@ -61,13 +56,27 @@ def outage_of(state: State, view: LocalView, host: Host, now: int, *, has_data: 
             what = f"the daemon of {name} does not answer; its containers go on"
             return _problem(host, "host-down", severity, what, "`node start` there starts it", since)
         advice = "see whether it runs and has a network"
-        if not host.up:  # Otherwise only this node misses it, and may itself be the one that is cut off.
-            advice += f"; {lost_host_advice(state, host, has_data=has_data or bool(data_on_host(state, host.id)))}"
-        return _problem(host, "host-down", severity, f"{name} does not answer", advice, since)
+        found = _problem(host, "host-down", severity, f"{name} does not answer", advice, since)
+        if host.up:  # Only this node misses it, and may itself be the one that is cut off.
+            return found
+        has_data = has_data or bool(data_on_host(state, host.id))
+        advice += f"; {lost_host_advice(state, host, has_data=has_data)}"
+        return replace(found, advice=advice, remedies=lost_host_remedies(state, host) if has_data else ())
     if is_engine_responsive(host):
         return None
     what, advice = ENGINE_PROBLEM_TEXTS[host.engine_trouble]
     return _problem(host, "docker-down", severity, f"{name}: {what}", advice, host.engine_silent_since or now)
+
+
+def _given_up(state: State, host: Host) -> Problem:
+    """Return the problem of a host that a recovery has given up, and that is kept only for its data."""
+    name, orchestration = host.name, state.environments[host.environment_id].orchestration
+    found = _problem(host, "host-down", "critical", f"{name} was given up", "", host.since or host.created)
+    if orchestration != "cattle" and not data_on_host(state, host.id):  # It is kept for the orchestrator's objects.
+        return replace(found, advice=f"keep it off; run `node {orchestration} recover`, and then `node host rm {name}`")
+    rescue = rescue_remedy(host.id, name)
+    advice = f"keep it off; restore its data: `{rescue.command}`; or give that up: `node host rm {name} --lose-data`"
+    return replace(found, advice=advice, remedies=(rescue,))
 
 
 def is_in_maintenance(state: State, problem: Problem) -> bool:

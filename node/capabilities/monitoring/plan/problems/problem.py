@@ -7,6 +7,7 @@ from zlib import crc32
 
 import msgspec
 
+from node.model import Remedy
 from node.model.hosts import HostAlarm
 from node.plan.leader.quotas.limits import QuotaAlarm
 from node.ports import MemberView, Replica
@@ -23,7 +24,7 @@ A `notice` is only advice: it causes no alert, and the cluster counts as well.
 ProblemKind = Literal[
     "no-leader", "paused", "host-down", "docker-down", "tunnel-down", "disk-full", "host-fault", "unreachable",
     "orchestrator", "pool", "service-down", "service-degraded", "upgrade-stuck", "job-failed", "targets-refuse",
-    "server-errors", "release-failed", "old-files",
+    "server-errors", "release-failed", "drained", "old-files",
     "seed-retired", "container-failed", "out-of-memory", "no-spare-voter", "certificate", "standby", "backup",
     "machine", "quota", "receiver", "roles", "alarm",
 ]  # fmt: skip
@@ -59,6 +60,8 @@ class Problem(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     """When the problem began, in milliseconds since the epoch."""
     advice: str
     """What to try, with commands in backticks; empty if `what` says it."""
+    remedies: tuple[Remedy, ...] = ()
+    """The actions that may end the problem, the preferred one first."""
     affects: tuple[str, ...] = ()
     """Names of services or domains; the last one may be `and 3 more`."""
     cause: str | None = None

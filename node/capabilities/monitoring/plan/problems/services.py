@@ -18,7 +18,7 @@ from node.capabilities.monitoring.plan.problems.problem import (
     Severity,
     abbreviate_names,
 )
-from node.model import Container, Service, Stack, State
+from node.model import Container, Remedy, Service, Stack, State
 from node.model.containers import LEAKED_PORT_ADVICE
 from node.plan.conditions import TROUBLES, Condition, condition_of, reported_condition
 from node.plan.host.missing_data import DATA_IS_MISSING
@@ -27,6 +27,7 @@ from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.resources.volume_needs import has_local_data
 from node.state.rules.affinity import is_global
 from node.state.service_states import STATE_TRAITS
+from node.state.tables.drains import is_past_drain_deadline
 from node.state.tables.health import RELAPSE_MS, unhealthy_reason
 
 ROWS_PER_STEP = 500
@@ -55,6 +56,8 @@ class ServiceTally:
     """The first container whose host or Docker does not respond."""
     restarted: Container | None = None
     """A container that is healthy now, but has restarted several times without anyone requesting it."""
+    drained: Container | None = None
+    """The first container that its host keeps stopped, because the deadline of a drain has passed."""
 
 
 @dataclass(slots=True)
@@ -99,18 +102,51 @@ def take_census(state: State, view: LocalView, now: int) -> Generator[None, None
             census.stranded.setdefault(row.host_id or 0, set()).add(name)
         if service is None:
             census.stand_alone += _of_stand_alone(row, condition)
+            if _is_stopped_by_drain(state, row):
+                census.stand_alone.append(_drained(state, row, ProblemSubject("container", row.id, row.title)))
             continue
         tally = census.of_services.get(service.id) or census.of_services.setdefault(service.id, ServiceTally())
-        tally.units.add(row.deployment_unit)
-        if condition not in ("ok", "completed"):
-            tally.unready.add(row.deployment_unit)
-        if condition == "unknown":
-            tally.unknown = tally.unknown or row
-        elif _is_failing(row, condition, now):
-            tally.failing = row if _lacks_data(row) else tally.failing or row
-        elif condition == "ok" and row.seen.starts > row.restarts_wanted + 2:
-            tally.restarted = row
+        _count(state, tally, row, condition, now)
     return census
+
+
+def _count(state: State, tally: ServiceTally, row: Container, condition: Condition, now: int) -> None:
+    tally.units.add(row.deployment_unit)
+    if condition not in ("ok", "completed"):
+        tally.unready.add(row.deployment_unit)
+    if condition == "unknown":
+        tally.unknown = tally.unknown or row
+    elif _is_failing(row, condition, now):
+        tally.failing = row if _lacks_data(row) else tally.failing or row
+    elif condition == "ok" and row.seen.starts > row.restarts_wanted + 2:
+        tally.restarted = row
+    elif condition != "ok" and _is_stopped_by_drain(state, row):
+        tally.drained = tally.drained or row
+
+
+def _is_stopped_by_drain(state: State, row: Container) -> bool:
+    """Whether a container that should run would do so once its host is activated."""
+    host = state.hosts.get(row.host_id or 0)
+    if host is None or not is_past_drain_deadline(host):
+        return False
+    return row.seen.status != "running" and not (row.launch.is_system or has_ended(row))
+
+
+def _drained(state: State, row: Container, subject: ProblemSubject) -> Problem:
+    """Return the notice of a service or stand-alone container that a drain keeps stopped. It is planned: no alert."""
+    host = state.hosts[row.host_id or 0]
+    remedy = Remedy("activate-host", "host", host.id, host.name)
+    return Problem(
+        key=f"drained-{subject.type}-{subject.id}",
+        kind="drained",
+        severity="notice",
+        environment_id=row.environment_id,
+        subject=subject,
+        what=f"{subject.name} is stopped by the drain of {host.name}",
+        since=(host.drain and host.drain.until) or row.created,
+        advice=f"`{remedy.command}` ends the drain, and starts it again",
+        remedies=(remedy,),
+    )
 
 
 def _is_failing(row: Container, condition: Condition, now: int) -> bool:
@@ -178,13 +214,16 @@ def problems_of_services(
                 yield _refused(state, service, *refusing[service.id])
             elif service.id in errors_since:
                 yield _server_errors(state, service, errors_since[service.id])
+            elif tally.drained is not None and tally.unready == tally.units:
+                yield _drained(state, tally.drained, ProblemSubject("service", service.id, _name_of(state, service)))
 
 
 def problems_of_releases(state: State) -> Iterator[Problem | None]:
     """Yield the failures and warnings of each stack's latest release or redeploy; at None the caller may pause."""
     for stack in (each for each in state.stacks.values() if each.releases or each.redeploy):
-        failure = _last_failure(stack) if stack.state == "active" else None
-        history = "git log" if stack.id in state.git_sources else "releases"
+        is_following = stack.id in state.git_sources
+        failure = _last_failure(stack) if stack.state == "active" and (is_following or not _is_by_git(stack)) else None
+        history = "git log" if is_following else "releases"
         yield failure and Problem(
             key=f"release-{stack.id}",
             kind="release-failed",
@@ -194,6 +233,7 @@ def problems_of_releases(state: State) -> Iterator[Problem | None]:
             what=failure[0],
             since=failure[1],
             advice=f"see `node stack {history} {stack.name}`, and deploy again{_way_back(stack)}",
+            remedies=(_stop_following(stack),) if is_following else (),
         )
         if stack.state == "active" and (good := stack.good_releases) and good[0].message:
             yield Problem(
@@ -222,7 +262,20 @@ def problems_of_git_sources(state: State, now: int) -> Iterator[Problem]:
                 what=f"the branch that {stack.name} follows cannot be fetched: {source.error}",
                 since=source.error_since,
                 advice=f"see `node stack git show {stack.name}`; the leader tries again every minute",
+                remedies=(_stop_following(stack),),
             )
+
+
+def _stop_following(stack: Stack) -> Remedy:
+    return Remedy("stop-following", "environment", stack.id, stack.name)
+
+
+def _is_by_git(stack: Stack) -> bool:
+    """Whether the stack's latest change is a deployment from git, whose failure counts only while it follows git."""
+    release, redeploy = next(reversed(stack.releases), None), stack.redeploy
+    if redeploy is None or redeploy.ended is None or "git" not in redeploy.steps:
+        return False
+    return release is None or release.began <= redeploy.ended
 
 
 def _way_back(stack: Stack) -> str:
@@ -276,7 +329,8 @@ def _problem(
 def _problem_of_runs(state: State, service: Service, now: int) -> Problem | None:
     """Return the problem of a scheduled job: its last run has failed, its open run is held up, or a run is missed."""
     name, run, due = _name_of(state, service), service.open_run, next_run_at(service)
-    advice = f"see `node service runs {name}`; `node service run {name}` runs it now"
+    again = Remedy("run-job", "service", service.id, name)
+    advice = usual = f"see `node service runs {name}`; `{again.command}` runs it now"
     if (failed := service.failed_run) is not None:
         what, since = f"has failed in run {failed.number}: {failed.message}", failed.ended or now
     elif run is not None and run.message:
@@ -289,7 +343,8 @@ def _problem_of_runs(state: State, service: Service, now: int) -> Problem | None
         what, since = f"has missed a run: {why}", due
     else:
         return None
-    return _problem(state, service, "job-failed", "warning", what, advice, since=since)
+    found = _problem(state, service, "job-failed", "warning", what, advice, since=since)
+    return replace(found, remedies=(again,)) if advice == usual else found
 
 
 def _refused(state: State, service: Service, since: int, port: int) -> Problem:
@@ -332,8 +387,14 @@ def _problem_of(
     if row is None and outage is not None:
         what = f"{found.subject.name} has {ready} of {wanted} containers ready"
         kind = "service-degraded" if ready else "service-down"
-        return replace(found, kind=kind, what=what, advice=service.message or "", cause=outage.key)
+        remedies = _for_data_of(service, outage) if tally.unknown and has_local_data(tally.unknown) else ()
+        return replace(found, kind=kind, what=what, advice=service.message or "", cause=outage.key, remedies=remedies)
     return replace(found, severity="warning") if kind == "job-failed" else found
+
+
+def _for_data_of(service: Service, outage: Problem) -> tuple[Remedy, ...]:
+    """Return the remedies of a host's outage, without the failovers of other stacks."""
+    return tuple(each for each in outage.remedies if each.action != "fail-over" or each.id == service.stack_id)
 
 
 def _explain(
