@@ -144,7 +144,7 @@ def test_backup_of_a_volume_is_followed_and_a_restore_asks_for_its_name(
     expect(page.get_by_role("columnheader", name="Last backup")).to_be_visible()
     choose(page, "orders", "Back up now")
     form = page.get_by_role("dialog")
-    expect(form).to_contain_text("node volume repository set")
+    expect(form.get_by_role("button", name="Test and save")).to_be_visible()
     made = node.ask("POST", f"{PROJECT}/backuprepositories", {"location": folder, "password": PASSPHRASE}).body
     try:
         page.reload()
@@ -155,7 +155,7 @@ def test_backup_of_a_volume_is_followed_and_a_restore_asks_for_its_name(
         for tag in ("mode=live", "backup=without-marker"):
             add_snapshot(node, folder, "orders", tag)
         choose(page, "orders", "Restore")
-        expect(form).to_contain_text(re.compile(r"node volume restore orders --snapshot [0-9a-f]{8} --host 1h"))
+        expect(form).to_contain_text(re.compile(r"corral volume restore orders --snapshot [0-9a-f]{8} --host 1h"))
         expect(form).to_contain_text("not crash-consistent")  # The newer snapshot is torn.
         expect(form).to_contain_text("These restart: shop/db")
         expect(form.get_by_role("button", name="Restore")).to_be_disabled()

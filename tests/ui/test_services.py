@@ -271,7 +271,7 @@ def test_service_is_deleted_with_its_containers(page: Page, shop: Shop) -> None:
     expect(log.get_by_role("heading")).to_have_text("web")
     page.get_by_role("button", name="More: web").click()
     page.get_by_role("menuitem", name="Delete").click()
-    expect(page.get_by_role("dialog")).to_contain_text("2 containers")
+    expect(page.get_by_role("dialog")).to_contain_text("shop_web_1, shop_web_2")
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(page.get_by_text("No services yet")).to_be_visible()
     expect(log.locator(".page-head")).to_have_text("webremoved")

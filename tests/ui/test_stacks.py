@@ -206,7 +206,9 @@ def test_stack_is_added_from_git_and_shows_its_deployments(page: Page, cluster: 
         page.get_by_role("button", name="Deploy now").click()
         expect(deployments.get_by_role("log")).to_contain_text("unknown key")
         assert not findings_of(page)
+    expect(page.get_by_role("button", name="Stop following")).to_be_visible()  # Its problem offers that, too.
     deployments.get_by_role("button", name="More: Git repository").click()
     page.get_by_role("menuitem", name="Stop following").click()
     page.get_by_role("dialog").get_by_role("button", name="Stop following").click()
     expect(deployments).to_have_count(0)
+    expect(page.get_by_text("the redeploy of followed has failed")).to_have_count(0)

@@ -1,4 +1,5 @@
 /** Starts the pages: finds the environment and the page that the address names, and shows them in the frame. */
+
 import { batch, effect, signal } from "@preact/signals";
 import { type ComponentType, render } from "preact";
 import { ApiError, isSignedOut } from "./api/client.ts";
@@ -16,6 +17,7 @@ import {
 import { Problem } from "./parts/action.tsx";
 import { Frame } from "./parts/frame.tsx";
 import { Login } from "./parts/login.tsx";
+import { RemedyWindow } from "./parts/remedy-window.tsx";
 import { go, matchPath, type PageProps, type Params, place, shownPath } from "./router.ts";
 import { FIRST_PAGES, routes } from "./routes.ts";
 import { common } from "./words/common.ts";
@@ -123,6 +125,7 @@ function App() {
         </Frame>
       )}
       {!Page && !problem.value && !isSignedOut.value && <p class="loading">{common.loading}</p>}
+      <RemedyWindow />
       {isSignedOut.value && <Login />}
     </>
   );

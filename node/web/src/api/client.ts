@@ -2,6 +2,7 @@
 import { signal } from "@preact/signals";
 import { parseAnswer } from "./parse.ts";
 import { keepSession, SESSION_HEADER, sessionHalf } from "./session.ts";
+import type { Remedy } from "./types.ts";
 
 /** Why a request failed; `status` 0 means that this node did not answer. */
 export class ApiError extends Error {
@@ -14,6 +15,7 @@ export class ApiError extends Error {
   mayHaveHappened = false;
   /** The names that the list `field` lacks for the request to be accepted. */
   missing: readonly string[] = [];
+  remedies: readonly Remedy[] = [];
 
   constructor(
     status: number,
@@ -155,6 +157,7 @@ function errorOf(response: Response, content: unknown): ApiError {
     message?: string;
     fieldName?: string;
     missing?: string[];
+    remedies?: Remedy[];
   };
   const wait = Number(response.headers.get("Retry-After")) || null;
   // Without a detail, the message is the code again: `NotFound` is to be read as words.
@@ -167,5 +170,6 @@ function errorOf(response: Response, content: unknown): ApiError {
   const code = typeof said.code === "number" ? said.reason : said.code;
   const error = new ApiError(response.status, code ?? `HTTP${response.status}`, detail, said.fieldName ?? null, wait);
   error.missing = said.missing ?? [];
+  error.remedies = said.remedies ?? [];
   return error;
 }

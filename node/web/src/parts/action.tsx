@@ -1,4 +1,5 @@
 /** Buttons that ask the cluster for something.  They say "asked" until it has answered, and keep an error beside them. */
+
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { ApiError } from "../api/client.ts";
@@ -6,6 +7,7 @@ import { isReadOnly } from "../context.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { Message } from "./message.tsx";
+import { Remedies } from "./remedy.tsx";
 
 export const actionWords = speak(
   {
@@ -28,6 +30,7 @@ export function Problem({ error }: { error: Error | null }) {
         <Message text={error.message} />
       </p>
       {api?.mayHaveHappened && <p>{actionWords.mayHaveHappened}</p>}
+      {api && <Remedies of={api.remedies} />}
     </div>
   );
 }

@@ -68,7 +68,7 @@ export function Dialog({ title, onClose, children, isWide = false, isHeld = fals
   );
 }
 
-interface AskProps {
+export interface AskProps {
   readonly title: string;
   readonly onClose: () => void;
   /** What the button does, `Delete`. */
@@ -82,6 +82,8 @@ interface AskProps {
   /** What is missing in the form; the button waits for it. */
   readonly why?: string | null;
   readonly isWide?: boolean;
+  /** It does not close when it is done, since `act` puts the next step in its place. */
+  readonly staysOpen?: boolean;
 }
 
 const words = speak(
@@ -112,13 +114,14 @@ export function Ask({
   name,
   why = null,
   isWide = false,
+  staysOpen = false,
 }: AskProps) {
   const [isAsked, error, run] = useAction(act);
   const [typed, setTyped] = useState("");
   const isReady = !isAsked && !isReadOnly.value && why === null && (name === undefined || typed === name);
   const submit = async (event: Event) => {
     event.preventDefault();
-    if (isReady && (await run())) onClose();
+    if (isReady && (await run()) && !staysOpen) onClose();
   };
   return (
     <Dialog title={title} onClose={onClose} isWide={isWide}>

@@ -1,4 +1,5 @@
 /** What can be done with a host, for its row and for its own page: the entries of its menu, and their dialogs. */
+
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { get, post, put, remove } from "../api/client.ts";
@@ -12,10 +13,12 @@ import { count, speak } from "../words/index.ts";
 import { ActionButton, Problem } from "./action.tsx";
 import { Ask } from "./dialog.tsx";
 import { TextField } from "./form.tsx";
+import { DemoteHost, PromoteHost, roleWords } from "./host-roles.tsx";
 import { type Pairs, PairsField } from "./inputs.tsx";
 import { useLoaded } from "./loaded.ts";
 import { Fate, useMachines, verbOf } from "./machines.tsx";
 import type { MenuItem } from "./menu.tsx";
+import { openRemedy, Remedies, remedyLabel, type Wanted } from "./remedy.tsx";
 
 const words = speak(
   {
@@ -35,7 +38,7 @@ const words = speak(
     deleteTitle: (name: string) => `Delete ${name}?`,
     deleteData: "Only this host has the following data. If you delete it, its services start elsewhere, empty:",
     deleteSafe: "To keep the data, keep the host, or bring it back if it is down.",
-    deleteRescue: "If it is lost for good, this command restores its backups on another host:",
+    deleteRescue: "If it is lost for good, a rescue brings its data back from standby copies and backups.",
     loseData: "Delete and lose the data",
     deleteEmpty: "It has no containers.",
     deleteServices: (n: number) =>
@@ -59,7 +62,7 @@ const words = speak(
     deleteTitle: (name: string) => `删除 ${name}？`,
     deleteData: "以下数据只存在于此主机上。删除主机后，相关服务将在其他主机上以空数据启动：",
     deleteSafe: "要保留数据，请保留此主机；如果它已宕机，请先将其恢复。",
-    deleteRescue: "如果它已永久丢失，可用此命令在另一台主机上恢复其备份：",
+    deleteRescue: "如果它已永久丢失，抢救可以从备用副本和备份中找回其数据。",
     loseData: "删除并丢弃数据",
     deleteEmpty: "它没有容器。",
     deleteServices: (n: number) => `${n} 个服务容器将被删除。需要新容器的服务会在其他主机上启动它们。`,
@@ -68,7 +71,9 @@ const words = speak(
   },
 );
 
-type Kind = "edit" | "drain" | "delete";
+type Kind = "edit" | "drain" | "promote" | "demote" | "delete";
+
+const rescueOf = (host: Host): Wanted => ({ action: "rescue", resourceId: host.id, resourceName: nameOf(host) });
 
 /** Return the entries of a host's menu, and what the page must show for them: a dialog, or what went wrong. */
 export function useHostActions(): readonly [(host: Host) => readonly (MenuItem | null)[], ComponentChildren] {
@@ -79,13 +84,16 @@ export function useHostActions(): readonly [(host: Host) => readonly (MenuItem |
     void post(link).catch(setError);
   };
   const items = (host: Host) => {
-    const { activate, deactivate, evacuate, update } = host.actions;
+    const { activate, deactivate, demote, evacuate, planrescue, promote, update } = host.actions;
     const isDrained = drainOf(host) !== null;
     return [
       update ? { label: `${common.edit}…`, act: () => setOpen({ kind: "edit", host }) } : null,
       activate ? { label: isDrained ? words.endDrain : words.activate, act: () => ask(activate) } : null,
       deactivate ? { label: words.deactivate, act: () => ask(deactivate) } : null,
       evacuate && !isDrained ? { label: `${words.drain}…`, act: () => setOpen({ kind: "drain", host }) } : null,
+      promote ? { label: `${roleWords.promote}…`, act: () => setOpen({ kind: "promote", host }) } : null,
+      demote ? { label: `${roleWords.demote}…`, act: () => setOpen({ kind: "demote", host }) } : null,
+      planrescue ? { label: `${remedyLabel(rescueOf(host))}…`, act: () => (openRemedy.value = rescueOf(host)) } : null,
       mayDelete(host)
         ? { label: `${common.delete}…`, act: () => setOpen({ kind: "delete", host }), isBad: true }
         : null,
@@ -97,6 +105,8 @@ export function useHostActions(): readonly [(host: Host) => readonly (MenuItem |
       <Problem error={error} />
       {open?.kind === "edit" && <EditHost host={open.host} onClose={close} />}
       {open?.kind === "drain" && <DrainHost host={open.host} onClose={close} />}
+      {open?.kind === "promote" && <PromoteHost host={open.host} onClose={close} />}
+      {open?.kind === "demote" && <DemoteHost host={open.host} onClose={close} />}
       {open?.kind === "delete" && <DeleteHost host={open.host} onClose={close} />}
     </>
   );
@@ -196,10 +206,11 @@ function DeleteHost({ host, onClose }: { host: Host; onClose: () => void }) {
             {(data.value?.count ?? 0) > lost.length && <li>…</li>}
           </ul>
           <p>{words.deleteSafe}</p>
-          {isAway(host) && (
-            <p>
-              {words.deleteRescue} <code>{`node volume rescue ${nameOf(host)} --to HOST`}</code>
-            </p>
+          {host.actions["planrescue"] && (
+            <>
+              <p>{words.deleteRescue}</p>
+              <Remedies of={[rescueOf(host)]} onOpen={onClose} />
+            </>
           )}
         </>
       )}

@@ -1,12 +1,17 @@
 /** Backs a volume up now, or restores one of its snapshots. */
+
 import { useState } from "preact/hooks";
 import { post } from "../api/client.ts";
+import type { Snapshot } from "../api/data-tasks.ts";
+import { commandLine } from "../api/program.ts";
 import type { BackupRepository, Volume } from "../api/types.ts";
 import { listUrl, projectId, projects } from "../context.ts";
 import { joinWords } from "../launch/shell.ts";
 import { common } from "../words/common.ts";
 import { formatTime, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
+import { RepositoryForm } from "./backup-repository.tsx";
+import { modeOptions, scheduleWords } from "./backup-schedule.tsx";
 import { Ask, Dialog } from "./dialog.tsx";
 import { Copyable } from "./form.tsx";
 import { Choice } from "./inputs.tsx";
@@ -17,16 +22,11 @@ const words = speak(
     backUp: (name: string) => `Back up ${name}`,
     restore: (name: string) => `Restore ${name}`,
     verb: "Back up now",
-    noRepository: "This environment has no repository for backups yet. Give it one:",
     uncovered: "This volume cannot be backed up: no container keeps data in it, or it has a driver or options.",
     to: (location: string) => `Its host copies it to ${location}.`,
-    mode: "Its containers meanwhile",
     labels: "as their backup settings say; by default they are paused briefly",
-    live: "run (not safe for databases)",
-    paused: "are paused briefly",
-    stopped: "are stopped, and started again",
     none: "No snapshots yet.",
-    noCommon: (names: string) => `No backup has all of ${names}. See node volume restore --help.`,
+    noCommon: (names: string) => `No backup has all of ${names}. See ${commandLine("volume restore --help")}.`,
     snapshot: "Snapshot, the newest first",
     restoreVerb: "Restore",
     choose: "Choose a snapshot",
@@ -43,16 +43,11 @@ const words = speak(
     backUp: (name: string) => `备份 ${name}`,
     restore: (name: string) => `恢复 ${name}`,
     verb: "立即备份",
-    noRepository: "此环境还没有备份仓库。请先设置：",
     uncovered: "此卷无法备份：没有容器在其中保存数据，或它带有驱动或选项。",
     to: (location: string) => `其主机会将它复制到 ${location}。`,
-    mode: "备份期间其容器",
     labels: "按其备份设置处理；默认短暂暂停",
-    live: "继续运行（对数据库不安全）",
-    paused: "短暂暂停",
-    stopped: "停止，之后重新启动",
     none: "还没有快照。",
-    noCommon: (names: string) => `没有同时包含 ${names} 的备份。请参阅 node volume restore --help。`,
+    noCommon: (names: string) => `没有同时包含 ${names} 的备份。请参阅 ${commandLine("volume restore --help")}。`,
     snapshot: "快照（最新的在前）",
     restoreVerb: "恢复",
     choose: "请选择快照",
@@ -71,9 +66,6 @@ const words = speak(
 type Known = Readonly<
   Record<"volume" | "name" | "hostId" | "host" | "consistencyGroup", string> & Record<"users" | "writers", string[]>
 >;
-type Snapshot = Readonly<
-  Record<"id" | "host" | "mode" | "environment" | "volume" | "backup", string> & { time: number; isTorn: boolean }
->;
 
 interface Props {
   readonly what: "backUp" | "restore";
@@ -83,20 +75,27 @@ interface Props {
   readonly onClose: () => void;
 }
 
-export function VolumeBackups({ what, volume, name, repository, onClose }: Props) {
+/** Without a repository, its form comes first. */
+export function VolumeBackups({ repository, ...rest }: Props) {
+  const [made, setMade] = useState<BackupRepository | null>(null);
+  const usable = made ?? repository;
+  if (!usable) return <RepositoryForm onClose={rest.onClose} onSaved={setMade} />;
+  return <WithRepository {...rest} repository={usable} />;
+}
+
+function WithRepository({ what, volume, name, repository, onClose }: Props & { repository: BackupRepository }) {
   const [mode, setMode] = useState("");
-  const { value, error } = useLoaded<{ volumes: Known[] }>(repository?.actions["volumes"], [], post);
+  const { value, error } = useLoaded<{ volumes: Known[] }>(repository.actions["volumes"], [], post);
   const known = value?.volumes.find(
     (each) => each.hostId === volume.hostId && each.name === (volume.externalId ?? volume.name),
   );
   const title = words[what](name);
-  if (!repository || !known) {
+  if (!known) {
     return (
       <Dialog title={title} onClose={onClose} isWide>
         <div class="stack">
           <Problem error={error} />
-          {!error && <p>{!repository ? words.noRepository : value ? words.uncovered : common.loading}</p>}
-          {!repository && <Copyable text={`node volume repository set LOCATION --env ${projectId.value}`} />}
+          {!error && <p>{value ? words.uncovered : common.loading}</p>}
         </div>
       </Dialog>
     );
@@ -122,15 +121,14 @@ export function VolumeBackups({ what, volume, name, repository, onClose }: Props
   }
   const volumes = [known, ...others].map((each) => each.volume);
   const task = { operation: "backup", hostId: known.hostId, volumes, ...(mode && { mode }) };
-  const modes = (["live", "paused", "stopped"] as const).map((each) => ({ value: each, label: words[each] }));
   return (
     <Ask title={title} verb={words.verb} onClose={onClose} act={() => post(listUrl("volumetasks"), task)} isWide>
       <p>{words.to(repository.location)}</p>
       <Choice
-        label={words.mode}
+        label={scheduleWords.mode}
         value={mode}
         onChange={setMode}
-        options={[{ value: "", label: words.labels }, ...modes]}
+        options={[{ value: "", label: words.labels }, ...modeOptions()]}
       />
     </Ask>
   );
@@ -213,7 +211,7 @@ function Restore({ url, known, others, left, isPerHost, onClose }: RestoreProps)
           {chosen.isTorn && <p class="problem">{words.isTorn}</p>}
           {!isOurs(chosen) && <p class="problem">{words.isForeign}</p>}
           <p class="soft">{words.command}</p>
-          <Copyable text={`node volume restore ${joinWords(command)}`} />
+          <Copyable text={commandLine(`volume restore ${joinWords(command)}`)} />
         </>
       )}
     </Ask>

@@ -37,8 +37,13 @@ const words = speak(
   },
 );
 
-interface Plan {
-  readonly moves: readonly { volumes: readonly string[]; containers: readonly string[]; why: string | null }[];
+export interface MovePlan {
+  readonly moves: readonly {
+    volumes: readonly string[];
+    containers: readonly string[];
+    why: string | null;
+    bySnapshots?: boolean;
+  }[];
 }
 
 /** An anonymous volume has 64 digits. */
@@ -64,7 +69,7 @@ export function MoveVolume({ volume, name, all, onClose }: Props) {
   const [hostId, setHostId] = useState(others[0]?.id ?? "");
   const { planvolumemoves = "", movevolumes = "" } = actionsOf(volume);
   // With the host as the key, the plan for one host is never shown for another.
-  const { value, error } = useLoaded<Plan>(hostId, [], () =>
+  const { value, error } = useLoaded<MovePlan>(hostId, [], () =>
     post(planvolumemoves, { hostId, volumes: [volume.externalId] }),
   );
   const plan = value?.moves[0];

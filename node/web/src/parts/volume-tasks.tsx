@@ -2,12 +2,13 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { post } from "../api/client.ts";
-import { nameOf } from "../api/hosts.ts";
+import type { Move } from "../api/data-tasks.ts";
 import type { Host, VolumeTask } from "../api/types.ts";
 import { clock, listUrl, store } from "../context.ts";
 import { common } from "../words/common.ts";
 import { formatAgo, formatBytes, speak } from "../words/index.ts";
 import { ActionButton, Problem } from "./action.tsx";
+import { hostName } from "./host-name.ts";
 import { useLoaded } from "./loaded.ts";
 import { Message } from "./message.tsx";
 import { type Column, Table } from "./table.tsx";
@@ -54,12 +55,6 @@ const TONES = { waiting: "busy", running: "busy", copying: "busy", stopping: "bu
 const STEPS = { requested: "waiting", activating: "running", active: "done", error: "failed" } as const;
 const EVERY = 1500;
 type Step = keyof typeof TONES;
-type Move = Record<"uuid" | "toHostId", string> & {
-  volumes: string[];
-  step: Step;
-  sentBytes: number;
-  error: string | null;
-};
 
 interface Line {
   readonly id: string;
@@ -69,11 +64,6 @@ interface Line {
   readonly step: Step;
   readonly says: string;
   readonly cancel: (() => Promise<unknown>) | null;
-}
-
-function hostName(id: string): string {
-  const host = store.value?.row("hosts", id);
-  return host ? nameOf(host) : id;
 }
 
 const ofTask = ({ actions: { cancel }, ...task }: VolumeTask): Line => ({

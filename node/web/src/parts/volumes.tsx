@@ -1,22 +1,27 @@
 /** A list of volumes, of an environment, a host or a service, with their sizes and users; they are backed up, restored, moved and deleted here. */
+
 import { HardDrive } from "lucide";
 import { useState } from "preact/hooks";
 import { ApiError, post } from "../api/client.ts";
 import { nameOf as hostNameOf, isAway } from "../api/hosts.ts";
-import type { BackupRepository, Host, Mount, Volume } from "../api/types.ts";
+import type { Host, Mount, Volume } from "../api/types.ts";
 import { clock, inEnvironment, listUrl, mayCreate, store } from "../context.ts";
 import { common } from "../words/common.ts";
 import { count, formatAgo, formatBytes, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
+import { useRepositories } from "./backup-repository.tsx";
+import { BackupSettings } from "./backup-schedule.tsx";
 import { Ask } from "./dialog.tsx";
 import { Choice, Flag } from "./inputs.tsx";
 import { useLoaded } from "./loaded.ts";
 import { Empty } from "./page.tsx";
+import { openRemedy } from "./remedy.tsx";
 import { type RowItem, RowMenu } from "./row-menu.tsx";
 import { State, type Stateful, wordOf } from "./state.tsx";
 import { type Column, Table } from "./table.tsx";
 import { VolumeBackups } from "./volume-backups.tsx";
 import { MoveVolume, mayMove } from "./volume-move.tsx";
+import { RenameVolume, renameWords } from "./volume-rename.tsx";
 import { VolumeTasks } from "./volume-tasks.tsx";
 
 const words = speak(
@@ -254,7 +259,7 @@ function BindVolume({ volume, name, onClose }: { volume: Volume; name: string; o
   );
 }
 
-type Task = "backUp" | "restore" | "move" | "bind";
+type Task = "backUp" | "restore" | "move" | "bind" | "rename";
 
 function join(volumes: readonly Volume[], mounts: readonly Mount[]): readonly Used[] {
   const users = Map.groupBy(mounts, (mount) => mount.volumeId);
@@ -271,10 +276,8 @@ export function Volumes({ hostId, serviceId }: { hostId?: string; serviceId?: st
   const [chosen, setChosen] = useState<readonly Used[] | null>(null);
   const [open, setOpen] = useState<{ readonly what: Task; readonly row: Used } | null>(null);
   // The cluster tells no changes of volumes; they come and go with containers.
-  const versions = [store.value?.rows("containers"), clock.value, chosen, lastEnd, open?.what === "bind"];
-  const repositories = useLoaded<{ data: BackupRepository[] }>(`${listUrl("backuprepositories")}?removed_null=true`, [
-    clock.value,
-  ]);
+  const versions = [store.value?.rows("containers"), clock.value, chosen, lastEnd, open, openRemedy.value];
+  const repositories = useRepositories([clock.value, open, openRemedy.value]);
   const repository = repositories.value?.data[0];
   const volumes = useLoaded<{ data: Volume[] }>(`${listUrl("volumes")}?limit=-1`, versions);
   const mounts = useLoaded<{ data: Mount[] }>(`${listUrl("mounts")}?limit=-1`, versions);
@@ -284,7 +287,7 @@ export function Volumes({ hostId, serviceId }: { hostId?: string; serviceId?: st
   const itemsOf = (row: Used): readonly RowItem[] => {
     const { volume } = row;
     const offer = (what: Task) => ({
-      label: `${words[what]}…`,
+      label: `${what === "rename" ? renameWords.verb : words[what]}…`,
       act: () => setOpen({ what, row }),
     });
     const hasBackups = repositories.value !== null && !volume.copy && volume.hostId && mayCreate("volumeTask");
@@ -293,6 +296,7 @@ export function Volumes({ hostId, serviceId }: { hostId?: string; serviceId?: st
       ...(mayBind ? [offer("bind")] : []),
       ...(hasBackups ? [offer("backUp"), offer("restore")] : []),
       ...(mayMove(volume) ? [offer("move")] : []),
+      ...(volume.actions["rename"] && !volume.copy ? [offer("rename")] : []),
       ...(volume.actions["remove"] ? [{ label: `${common.delete}…`, act: () => setChosen([row]), isBad: true }] : []),
     ];
   };
@@ -300,6 +304,13 @@ export function Volumes({ hostId, serviceId }: { hostId?: string; serviceId?: st
   return (
     <>
       <Problem error={volumes.error ?? mounts.error} />
+      {repositories.value && !hostId && (
+        <BackupSettings
+          repository={repository}
+          service={serviceId ? store.value?.row("services", serviceId) : undefined}
+          volumes={rows.map((row) => row.volume)}
+        />
+      )}
       <Table
         label={words.volumes}
         name={hostId || serviceId ? "volumes-" : ""}
@@ -324,6 +335,7 @@ export function Volumes({ hostId, serviceId }: { hostId?: string; serviceId?: st
         onEnd={setLastEnd}
       />
       {asked && open.what === "move" && <MoveVolume {...asked} all={all.map((row) => row.volume)} />}
+      {asked && open.what === "rename" && <RenameVolume {...asked} />}
       {asked && open.what === "bind" && <BindVolume {...asked} />}
       {asked && (open.what === "backUp" || open.what === "restore") && (
         <VolumeBackups {...asked} what={open.what} repository={repository} />

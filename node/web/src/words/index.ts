@@ -37,12 +37,15 @@ export function count(number: number, one: string, many = `${one}s`): string {
 const locale = computed(() => (language.value === "zh" ? "zh-CN" : "en-GB"));
 const numbers = computed(() => new Intl.NumberFormat(locale.value));
 const days = computed(() => new Intl.DateTimeFormat(locale.value, { dateStyle: "medium", timeStyle: "medium" }));
+const zoned = computed(() => new Intl.DateTimeFormat(locale.value, { dateStyle: "medium", timeStyle: "long" }));
 const hours = computed(() => new Intl.DateTimeFormat(locale.value, { timeStyle: "medium" }));
 const minutes = computed(() => new Intl.DateTimeFormat(locale.value, { timeStyle: "short" }));
 const spans = computed(() => new Intl.RelativeTimeFormat(locale.value, { numeric: "auto", style: "short" }));
 
 export const formatNumber = (number: number): string => numbers.value.format(number);
 export const formatTime = (ms: number): string => days.value.format(ms);
+/** With the reader's time zone: for what a schedule says, which may be written in another. */
+export const formatZonedTime = (ms: number): string => zoned.value.format(ms);
 export const formatHour = (ms: number): string => hours.value.format(ms);
 export const formatMinute = (ms: number): string => minutes.value.format(ms);
 

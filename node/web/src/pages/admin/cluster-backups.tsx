@@ -1,6 +1,8 @@
 /** Backups of the cluster's state: the last one, a new one as a download, and the schedule. */
+
 import { useState } from "preact/hooks";
 import { ApiError, download } from "../../api/client.ts";
+import { commandLine } from "../../api/program.ts";
 import type { Cluster, Setting } from "../../api/types.ts";
 import { clock } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
@@ -99,7 +101,7 @@ export function StateBackups({ cluster, reload }: { cluster: Cluster; reload: ()
         </Fold>
         <Fold title={words.restore}>
           <p class="soft">{words.restoreSays}</p>
-          <Copyable text="corral backup restore FILE --dry-run" />
+          <Copyable text={commandLine("backup restore FILE --dry-run")} />
         </Fold>
       </div>
       {isAsked && <CreateBackup url={url} reload={reload} onClose={() => setAsked(false)} />}

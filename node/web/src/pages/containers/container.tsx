@@ -3,6 +3,7 @@
 import { useState } from "preact/hooks";
 import { localPath, post } from "../../api/client.ts";
 import type { LogFrame } from "../../api/loglines.ts";
+import { commandLine } from "../../api/program.ts";
 import type { Container, Mount } from "../../api/types.ts";
 import { inEnvironment, listUrl, mayCreate, store } from "../../context.ts";
 import { ActionButton, Problem } from "../../parts/action.tsx";
@@ -173,7 +174,7 @@ function Head({ container }: { container: Container }) {
       {window === "copy" && (
         <CopyAs
           self={container.links["self"] ?? ""}
-          commands={[`corral container inspect ${quote(name)}`, `corral logs --follow ${quote(name)}`]}
+          commands={[commandLine(`container inspect ${quote(name)}`), commandLine(`logs --follow ${quote(name)}`)]}
           onClose={() => setWindow(null)}
         />
       )}

@@ -1,10 +1,9 @@
 /** All environments: each has its own hosts, stacks and members. */
 import { Boxes } from "lucide";
 import { useState } from "preact/hooks";
-import { remove } from "../../api/client.ts";
 import type { Project } from "../../api/types.ts";
 import { homeOf, isAdmin, openAny, projects, readProjects, store } from "../../context.ts";
-import { Ask } from "../../parts/dialog.tsx";
+import { AskWithEffects, removalOf } from "../../parts/dry-run.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { ListPage } from "../../parts/page.tsx";
 import { activation, RowMenu } from "../../parts/row-menu.tsx";
@@ -25,7 +24,10 @@ const words = speak(
     defaultSays: "Used when no environment is named",
     none: "No environments yet",
     deleteTitle: (name: string) => `Delete the environment ${name}?`,
-    deleteSays: "Its stacks, services and containers go with it. Hosts have to be removed first.",
+    deactivate: "Deactivate",
+    deactivateTitle: (name: string) => `Deactivate the environment ${name}?`,
+    deactivateSays:
+      "Nobody can open it until an owner or an administrator activates it again. Its containers keep running.",
   },
   {
     title: "环境",
@@ -37,7 +39,9 @@ const words = speak(
     defaultSays: "未指定环境时，主机和应用栈会放在这里",
     none: "还没有环境",
     deleteTitle: (name: string) => `删除环境 ${name}？`,
-    deleteSays: "其中的应用栈、服务和容器将一并删除。请先移除主机。",
+    deactivate: "停用",
+    deactivateTitle: (name: string) => `停用环境 ${name}？`,
+    deactivateSays: "在所有者或管理员重新启用之前，任何人都无法打开它。其容器继续运行。",
   },
 );
 
@@ -54,8 +58,11 @@ async function readAgain(): Promise<void> {
 const isLast = (row: Project): boolean =>
   row.state === "active" && !projects.value?.some((other) => other.state === "active" && other.id !== row.id);
 
+type Question = { readonly verb: "delete" | "deactivate"; readonly row: Project };
+
 export default function Environments() {
-  const [doomed, setDoomed] = useState<Project | null>(null);
+  const [asked, setAsked] = useState<Question | null>(null);
+  const close = () => setAsked(null);
   // Administrators see those of others, too.
   const { value, error } = useLoaded<{ data: Project[] }>("/v1/projects?all=true&limit=-1", [projects.value]);
   const creators = useLoaded<{ activeValue: string }>("/v1/settings/environment.creators").value?.activeValue;
@@ -68,27 +75,51 @@ export default function Environments() {
       error={error}
       rows={rows}
       isLoaded={value !== null || error !== null}
-      columns={columns(setDoomed)}
+      columns={columns(setAsked)}
       keyOf={(row) => row.id}
       textOf={(row) => `${row.name}\n${row.description}\n${row.id}`}
     >
-      {doomed && (
-        <Ask
-          title={words.deleteTitle(doomed.name ?? doomed.id)}
-          verb={common.delete}
-          isBad
-          name={doomed.name ?? doomed.id}
-          onClose={() => setDoomed(null)}
-          act={() => remove(doomed.links["self"] ?? "").then(readAgain)}
-        >
-          <p>{words.deleteSays}</p>
-        </Ask>
-      )}
+      {asked?.verb === "delete" && <Delete row={asked.row} onClose={close} />}
+      {asked?.verb === "deactivate" && <Deactivate row={asked.row} onClose={close} />}
     </ListPage>
   );
 }
 
-const columns = (onDelete: (row: Project) => void): readonly Column<Project>[] => [
+interface Props {
+  readonly row: Project;
+  readonly onClose: () => void;
+}
+
+function Delete({ row, onClose }: Props) {
+  const name = row.name ?? row.id;
+  return (
+    <AskWithEffects
+      title={words.deleteTitle(name)}
+      verb={common.delete}
+      isBad
+      changes={[removalOf(row)]}
+      nameFor={() => name}
+      onClose={onClose}
+      onDone={readAgain}
+    />
+  );
+}
+
+function Deactivate({ row, onClose }: Props) {
+  return (
+    <AskWithEffects
+      title={words.deactivateTitle(row.name ?? row.id)}
+      verb={words.deactivate}
+      isBad
+      says={words.deactivateSays}
+      changes={[{ method: "POST", url: row.actions["deactivate"] ?? "" }]}
+      onClose={onClose}
+      onDone={readAgain}
+    />
+  );
+}
+
+const columns = (onAsk: (question: Question) => void): readonly Column<Project>[] => [
   {
     id: "name",
     head: common.name,
@@ -125,9 +156,11 @@ const columns = (onDelete: (row: Project) => void): readonly Column<Project>[] =
         items={[
           row.state === "active" && { label: words.open, href: homeOf(row) },
           "update" in row.actions && { label: `${common.edit}…`, href: `/settings/env/${row.id}` },
-          ...(isLast(row) ? [] : activation(row, readAgain)),
+          ...(row.state === "active" ? [] : activation(row, readAgain)),
+          "deactivate" in row.actions &&
+            !isLast(row) && { label: `${words.deactivate}…`, act: () => onAsk({ verb: "deactivate", row }) },
           "remove" in row.actions &&
-            !isLast(row) && { label: `${common.delete}…`, isBad: true, act: () => onDelete(row) },
+            !isLast(row) && { label: `${common.delete}…`, isBad: true, act: () => onAsk({ verb: "delete", row }) },
         ]}
       />
     ),

@@ -1,4 +1,5 @@
 /** One host: what it uses now, what runs there, and what has happened to it. */
+
 import type { ComponentChildren } from "preact";
 import {
   type DrainedContainer,
@@ -23,6 +24,7 @@ import { EndDrain, useHostActions } from "../../parts/host-actions.tsx";
 import { Menu } from "../../parts/menu.tsx";
 import { Message } from "../../parts/message.tsx";
 import { State } from "../../parts/state.tsx";
+import { SubjectRemedies } from "../../parts/subject-remedies.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { Tabs } from "../../parts/tabs.tsx";
 import { Timeline, timelineTitle } from "../../parts/timeline.tsx";
@@ -94,6 +96,7 @@ export default function HostPage({ params }: PageProps) {
         </div>
       </div>
       {dialog}
+      <SubjectRemedies id={host.id} />
       {host.description && <p class="host-says">{host.description}</p>}
       <Facts host={host} />
       {drainOf(host) && <Drain host={host} />}

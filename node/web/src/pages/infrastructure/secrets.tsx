@@ -1,13 +1,15 @@
 /** Secrets that containers get as files, and the services that use them.  A value is never shown, nor kept as a draft. */
+
 import { KeyRound } from "lucide";
 import { useState } from "preact/hooks";
 import { post, put, remove } from "../../api/client.ts";
-import type { Secret, Service } from "../../api/types.ts";
-import { listUrl, mayCreate, store } from "../../context.ts";
+import type { Secret, SecretUse } from "../../api/types.ts";
+import { clock, inEnvironment, listUrl, mayCreate, store } from "../../context.ts";
 import { ChooseFile } from "../../parts/choose-file.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { Field, TextField } from "../../parts/form.tsx";
 import { Remove } from "../../parts/inputs.tsx";
+import { useLoaded } from "../../parts/loaded.ts";
 import { Message } from "../../parts/message.tsx";
 import { ListPage } from "../../parts/page.tsx";
 import { RowMenu } from "../../parts/row-menu.tsx";
@@ -59,6 +61,8 @@ type Question = { readonly verb: "add" } | { readonly verb: "edit" | "delete"; r
 export default function Secrets() {
   const [asked, setAsked] = useState<Question | null>(null);
   const known = store.value;
+  const versions = [known?.rows("secrets"), known?.rows("services"), clock.value];
+  const uses = useLoaded<{ data: SecretUse[] }>(`${listUrl("secretuses")}?limit=-1`, versions);
   if (!known) return null;
   const close = () => setAsked(null);
   return (
@@ -66,10 +70,10 @@ export default function Secrets() {
       words={words}
       icon={KeyRound}
       add={mayCreate("secret") && { label: words.add, to: () => setAsked({ verb: "add" }) }}
-      error={known.problem("secrets")}
+      error={known.problem("secrets") ?? uses.error}
       rows={known.rows("secrets")}
       isLoaded={known.isLoaded("secrets")}
-      columns={columns(setAsked)}
+      columns={columns(uses.value?.data ?? null, setAsked)}
       keyOf={(row) => row.id}
       textOf={(row) => `${row.name}\n${row.description ?? ""}`}
     >
@@ -88,29 +92,28 @@ export default function Secrets() {
   );
 }
 
-const uses = (service: Service, secret: Secret): boolean =>
-  [service.launchConfig, ...(service.secondaryLaunchConfigs ?? [])].some((config) =>
-    config?.secrets?.some((mount) => mount.name === secret.name),
-  );
+function pathOf({ serviceId, instanceId }: SecretUse): string {
+  const service = store.value?.row("services", serviceId);
+  return service ? servicePath(service) : inEnvironment(`infra/containers/${instanceId}`);
+}
 
-function Users({ row }: { row: Secret }) {
-  const services = store.value?.rows("services").filter((service) => uses(service, row)) ?? [];
-  if (services.length === 0 && store.value?.isLoaded("services")) return <span class="soft">{words.unused}</span>;
+/** `uses` are those of all secrets, or null until the cluster has told them. */
+function Users({ row, uses }: { row: Secret; uses: readonly SecretUse[] | null }) {
+  const own = uses?.filter((each) => each.secretId === row.id);
+  if (own?.length === 0) return <span class="soft">{words.unused}</span>;
   return (
     <span>
-      {services.map((service, at) => (
-        <span key={service.id}>
+      {own?.map((use, at) => (
+        <span key={use.id}>
           {at > 0 && ", "}
-          <a href={servicePath(service)}>
-            {store.value?.row("environments", service.environmentId)?.name}/{service.name}
-          </a>
+          <a href={pathOf(use)}>{use.name}</a>
         </span>
       ))}
     </span>
   );
 }
 
-const columns = (onAsk: (question: Question) => void): readonly Column<Secret>[] => [
+const columns = (uses: readonly SecretUse[] | null, onAsk: (question: Question) => void): readonly Column<Secret>[] => [
   { id: "name", head: common.name, class: "main", by: (row) => row.name, cell: (row) => row.name },
   {
     id: "description",
@@ -125,7 +128,7 @@ const columns = (onAsk: (question: Question) => void): readonly Column<Secret>[]
       ),
   },
   { id: "version", head: words.version, by: (row) => row.version, cell: (row) => row.version },
-  { id: "services", head: common.services, cell: (row) => <Users row={row} /> },
+  { id: "services", head: common.services, cell: (row) => <Users row={row} uses={uses} /> },
   {
     id: "tools",
     head: "",

@@ -1,5 +1,6 @@
 /** The answer to "is all well?": the problems by their cause, or that there are none, or that nobody knows. */
-import { ChevronRight, CircleCheck, CircleDashed, type IconNode } from "lucide";
+
+import { ChevronRight, CircleCheck, CircleDashed, CirclePause, type IconNode } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { Problem } from "../../api/types.ts";
@@ -8,6 +9,7 @@ import { Icon } from "../../parts/icon.tsx";
 import { Message } from "../../parts/message.tsx";
 import { byCause, certainty, headlineOf, notices, problems } from "../../parts/problem-feed.ts";
 import { problemWords, Severity } from "../../parts/problem-strip.tsx";
+import { Remedies } from "../../parts/remedy.tsx";
 import { count, formatAgo, formatTime, localTimes, speak } from "../../words/index.ts";
 import { type Alerting, alertWords, Silence, silencedUntil, useAlerting } from "./silences.tsx";
 
@@ -15,6 +17,8 @@ const words = speak(
   {
     well: "All is well",
     wellWhy: "Nothing in this environment needs your attention.",
+    drained: "Stopped by a drain",
+    drainedWhy: "Nothing has failed, but not everything runs. See the notices below.",
     asking: "Checking…",
     unknown: "Status unknown",
     unknownWhy: "This host cannot say now what is wrong. The page keeps asking.",
@@ -31,6 +35,8 @@ const words = speak(
   {
     well: "一切正常",
     wellWhy: "此环境没有需要处理的问题。",
+    drained: "已因排空而停止",
+    drainedWhy: "没有故障，但并非一切都在运行。请查看下方的提示。",
     asking: "检查中…",
     unknown: "状态未知",
     unknownWhy: "此主机目前无法判断是否有问题。页面会继续询问。",
@@ -49,10 +55,15 @@ const words = speak(
 /** More effects than these are folded. */
 const FEW = 3;
 
+/** What a drain keeps stopped is planned, so it is no problem; but all is not well. */
+const drained = () => notices.value.filter((row) => row.kind === "drained");
+
 export function ProblemList() {
   const groups = byCause(problems.value);
   const alerting = useAlerting();
   if (groups.length === 0) {
+    if (certainty.value === "current" && drained().length > 0)
+      return <Verdict icon={CirclePause} title={words.drained} says={words.drainedWhy} />;
     if (certainty.value === "current")
       return (
         <Verdict icon={CircleCheck} title={words.well} says={words.wellWhy}>
@@ -81,19 +92,22 @@ export function ProblemList() {
   );
 }
 
-/** The notices, folded. */
+/** The notices, folded unless something is stopped. */
 export function NoticeList() {
   if (notices.value.length === 0) return null;
   return (
-    <details>
+    <details open={drained().length > 0}>
       <summary class="soft">{words.notices(notices.value.length)}</summary>
       <ul class="stack">
         {notices.value.map((row) => (
-          <li key={row.id}>
+          <li key={row.id} class="notice">
             <Linked row={row} text={row.what} />
-            <p class="soft">
-              <Message text={row.advice ?? ""} />
-            </p>
+            {row.remedies.length === 0 && (
+              <p class="soft">
+                <Message text={row.advice ?? ""} />
+              </p>
+            )}
+            <Remedies of={row.remedies} />
           </li>
         ))}
       </ul>
@@ -179,6 +193,7 @@ function Cause({ row, effects, alerting }: { row: Problem; effects: readonly Pro
             : [],
         )}
       </dl>
+      <Remedies of={row.remedies} />
       {effects.length > 0 && <Effects rows={effects} />}
     </>
   );

@@ -1,13 +1,15 @@
 /** What is asked before a service is changed, stopped or deleted. */
+
 import { useState } from "preact/hooks";
-import { post, put, remove } from "../../api/client.ts";
+import { post, put } from "../../api/client.ts";
 import { changedFields } from "../../api/edits.ts";
-import { endpointUrls, isBuiltIn, runsContainers } from "../../api/services.ts";
+import { isBuiltIn, runsContainers } from "../../api/services.ts";
 import type { Environment, Service } from "../../api/types.ts";
 import { inEnvironment, store } from "../../context.ts";
 import { ReachFields, reachFields, reachOf } from "../../launch/reach.tsx";
 import { type ScheduleDraft, ScheduleFields, scheduleBody, scheduleOf } from "../../launch/schedule.tsx";
 import { Ask } from "../../parts/dialog.tsx";
+import { AskWithEffects, removalOf } from "../../parts/dry-run.tsx";
 import { TextField } from "../../parts/form.tsx";
 import { go } from "../../router.ts";
 import { common } from "../../words/common.ts";
@@ -22,33 +24,24 @@ const words = speak(
   {
     editTitle: (name: string) => `Edit ${name}`,
     nameHint: "Other containers find it by this name.",
+    renameHint: "Its volumes follow a new name: files that are deployed under that name find their data.",
     stopTitle: (name: string) => `Stop ${name}?`,
     stopSays: (containers: number) => `${common.countContainers(containers)} will stop. You can start them again.`,
     deleteTitle: (name: string) => `Delete the service ${name}?`,
     leadsNowhere: "Its name leads nowhere until you start it again.",
     noDomains: "Until then, no domain of this environment is served.",
     comesAgain: "The cluster makes it again, as long as a service has a domain.",
-    deleteSays: "This goes with it:",
-    itsContainers: (containers: number) =>
-      `${common.countContainers(containers)}, with all files written outside of volumes`,
-    itsPorts: (ports: string) => `the addresses ${ports}`,
-    itsHistory: "its earlier versions",
-    stays: "Volumes with data stay on the hosts. A new service finds those that have a name, and no others.",
   },
   {
     editTitle: (name: string) => `编辑 ${name}`,
     nameHint: "其他容器通过此名称找到它。",
+    renameHint: "其卷会跟随新名称：以该名称部署的文件能找到原有数据。",
     stopTitle: (name: string) => `停止 ${name}？`,
     stopSays: (containers: number) => `${common.countContainers(containers)}将停止，之后可以重新启动。`,
     deleteTitle: (name: string) => `删除服务 ${name}？`,
     leadsNowhere: "重新启动之前，其名称不指向任何地址。",
     noDomains: "在此之前，此环境的所有域名都无法访问。",
     comesAgain: "只要还有服务带有域名，集群就会重新创建它。",
-    deleteSays: "将一并删除：",
-    itsContainers: (containers: number) => `${common.countContainers(containers)}及其在卷以外写入的数据`,
-    itsPorts: (ports: string) => `地址 ${ports}`,
-    itsHistory: "它的历史版本",
-    stays: "有数据的卷会保留在主机上。新服务只能找到其中的命名卷。",
   },
 );
 
@@ -66,7 +59,7 @@ export function EditNames({ row, onClose }: { row: Environment; onClose: () => v
       onClose={onClose}
       act={() => put(row.links["self"] ?? "", changedFields(first, { name, description }))}
     >
-      <TextField label={common.name} name="name" value={name} onChange={setName} isRequired />
+      <TextField label={common.name} name="name" hint={words.renameHint} value={name} onChange={setName} isRequired />
       <TextField label={common.description} name="description" value={description} onChange={setDescription} />
     </Ask>
   );
@@ -131,33 +124,17 @@ const losesData = (service: Service): boolean =>
   );
 
 export function DeleteService({ service, onClose }: Props) {
-  const ports = endpointUrls(service).map((url) => url.replace("http://", ""));
-  const containers = countOf(service);
-  const act = async () => {
-    await remove(service.links["self"] ?? "");
-    go(inEnvironment(`apps/stacks/${service.environmentId}`));
-  };
+  const name = service.name ?? service.id;
   return (
-    <Ask
-      title={words.deleteTitle(service.name ?? service.id)}
+    <AskWithEffects
+      title={words.deleteTitle(name)}
       verb={common.delete}
       isBad
+      says={isBuiltIn(service) && words.comesAgain}
+      changes={[removalOf(service)]}
+      nameFor={() => losesData(service) && name}
       onClose={onClose}
-      act={act}
-      {...(losesData(service) && { name: service.name ?? service.id })}
-    >
-      {isBuiltIn(service) && <p>{words.comesAgain}</p>}
-      {runsContainers(service) && (
-        <>
-          <p>{words.deleteSays}</p>
-          <ul class="goes">
-            {containers > 0 && <li>{words.itsContainers(containers)}</li>}
-            {ports.length > 0 && <li>{words.itsPorts(ports.join(", "))}</li>}
-            <li>{words.itsHistory}</li>
-          </ul>
-          <p class="soft">{words.stays}</p>
-        </>
-      )}
-    </Ask>
+      onDone={() => go(inEnvironment(`apps/stacks/${service.environmentId}`))}
+    />
   );
 }

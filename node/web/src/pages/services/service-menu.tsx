@@ -1,6 +1,8 @@
 /** All that can be done with a service, in one menu: on its own page and in lists. */
+
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
+import { commandLine } from "../../api/program.ts";
 import { isBalancer, isBuiltIn, runsContainers } from "../../api/services.ts";
 import type { Service } from "../../api/types.ts";
 import { inEnvironment, mayCreate, store } from "../../context.ts";
@@ -8,7 +10,9 @@ import { CopyAs, copyAsTitle, quote } from "../../parts/copy-as.tsx";
 import { Menu, type MenuItem } from "../../parts/menu.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
+import { useRollback } from "./rollback.tsx";
 import { DeleteService, EditService, StopService } from "./service-dialogs.tsx";
+import { runWords } from "./service-runs.tsx";
 
 export const serviceWords = speak(
   {
@@ -65,11 +69,11 @@ export const restart = (service: Service): Promise<unknown> =>
 function commandsFor(service: Service): readonly string[] {
   const stack = store.value?.row("environments", service.environmentId);
   const name = quote(`${stack?.name}/${service.name}`);
-  if (!runsContainers(service)) return [`corral service inspect ${name}`];
+  if (!runsContainers(service)) return [commandLine(`service inspect ${name}`)];
   return [
-    `corral ${isBalancer(service) ? "lb" : "service"} inspect ${name}`,
-    `corral service scale ${name}=${service.scale}`,
-    `corral logs --follow ${name}`,
+    commandLine(`${isBalancer(service) ? "lb" : "service"} inspect ${name}`),
+    commandLine(`service scale ${name}=${service.scale}`),
+    commandLine(`logs --follow ${name}`),
   ];
 }
 
@@ -77,7 +81,9 @@ function commandsFor(service: Service): readonly string[] {
 export function ServiceMenu({ service, isShort = false }: { service: Service; isShort?: boolean }) {
   const [window, setWindow] = useState<Window>(null);
   const close = () => setWindow(null);
+  const [rollBack, rollbackDialog] = useRollback();
   const { actions } = service;
+  const { rollback } = actions;
   const runs = runsContainers(service);
   const simply = (action: string, label: string) => {
     const url = actions[action];
@@ -94,9 +100,12 @@ export function ServiceMenu({ service, isShort = false }: { service: Service; is
             ? { label: `${serviceWords.upgrade}…`, href: `${servicePath(service)}/upgrade` }
             : null,
           simply("finishupgrade", serviceWords.finish),
-          simply("rollback", serviceWords.rollback),
+          !isShort && rollback ? { label: serviceWords.rollback, act: () => rollBack(rollback) } : null,
           simply("activate", common.start),
-          !isShort && actions["restart"] ? { label: serviceWords.restart, act: () => restart(service) } : null,
+          simply("run", runWords.runNow),
+          !isShort && actions["restart"] && !service.schedule
+            ? { label: serviceWords.restart, act: () => restart(service) }
+            : null,
           !isShort && hasRules(service) && { label: `${serviceWords.rules}…`, href: `${servicePath(service)}/rules` },
           actions["update"] && !isBuiltIn(service) ? { label: `${common.edit}…`, act: () => setWindow("edit") } : null,
           form ? { label: `${serviceWords.clone}…`, href: inEnvironment(`apps/${form}?from=${service.id}`) } : null,
@@ -105,6 +114,7 @@ export function ServiceMenu({ service, isShort = false }: { service: Service; is
           actions["remove"] ? { label: `${common.delete}…`, act: () => setWindow("delete"), isBad: true } : null,
         ]}
       />
+      {rollbackDialog}
       {window === "copy" && (
         <CopyAs self={service.links["self"] ?? ""} commands={commandsFor(service)} onClose={close} />
       )}

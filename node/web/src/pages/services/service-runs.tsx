@@ -5,7 +5,7 @@ import { scheduleWords } from "../../launch/schedule.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { formatSpan, When } from "../../parts/timeline.tsx";
 import { common } from "../../words/common.ts";
-import { formatTime, speak } from "../../words/index.ts";
+import { formatZonedTime, speak } from "../../words/index.ts";
 
 export const runWords = speak(
   {
@@ -50,7 +50,7 @@ export function ScheduleFacts({ service }: { service: Service }) {
       </div>
       <div>
         <dt>{runWords.next}</dt>
-        <dd>{service.nextRunTS ? formatTime(service.nextRunTS) : "–"}</dd>
+        <dd>{service.nextRunTS ? formatZonedTime(service.nextRunTS) : "–"}</dd>
       </div>
     </>
   );

@@ -1,4 +1,5 @@
 /** An upgrade that is not over: how far it is, what it changes, and the ways on, each with what it does. */
+
 import type { ComponentChildren } from "preact";
 import { post } from "../../api/client.ts";
 import { imageOf, isNew, keptOf } from "../../api/services.ts";
@@ -11,6 +12,7 @@ import { Message } from "../../parts/message.tsx";
 import { stateWord } from "../../parts/state.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
+import { useRollback } from "./rollback.tsx";
 
 const words = speak(
   {
@@ -99,17 +101,23 @@ interface WaysProps {
 
 /** The ways on from an upgrade of a service, or of all services of a stack: their actions have the same names. */
 export function Ways({ actions, kept, isHandover = false }: WaysProps) {
+  const [rollBack, rollbackDialog] = useRollback();
   const way = (action: string, name: string, says: string, kind: "main" | "plain" = "plain") => {
     const url = actions[action];
-    return url ? <Way name={name} says={says} kind={kind} act={() => post(url)} /> : null;
+    return url ? (
+      <Way name={name} says={says} kind={kind} act={() => (action === "rollback" ? rollBack(url) : post(url))} />
+    ) : null;
   };
   return (
-    <ul class="turn-ways">
-      {way("finishupgrade", words.finish, words.finishSays(kept), "main")}
-      {way("continueupgrade", words.continue, words.continueSays)}
-      {way("cancelupgrade", words.cancel, words.cancelSays)}
-      {way("rollback", words.rollback, isHandover ? words.handBack : words.rollbackSays)}
-    </ul>
+    <>
+      <ul class="turn-ways">
+        {way("finishupgrade", words.finish, words.finishSays(kept), "main")}
+        {way("continueupgrade", words.continue, words.continueSays)}
+        {way("cancelupgrade", words.cancel, words.cancelSays)}
+        {way("rollback", words.rollback, isHandover ? words.handBack : words.rollbackSays)}
+      </ul>
+      {rollbackDialog}
+    </>
   );
 }
 

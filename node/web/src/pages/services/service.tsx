@@ -25,6 +25,7 @@ import { Power } from "../../parts/power.tsx";
 import { Scale } from "../../parts/scale.tsx";
 import { ServiceFence } from "../../parts/service-fence.tsx";
 import { State, toneOf } from "../../parts/state.tsx";
+import { SubjectRemedies } from "../../parts/subject-remedies.tsx";
 import { type Tab, Tabs, withSections } from "../../parts/tabs.tsx";
 import { Timeline, timelineTitle } from "../../parts/timeline.tsx";
 import { useTitle } from "../../parts/title.ts";
@@ -94,6 +95,7 @@ export default function ServicePage({ params }: PageProps) {
     <>
       <Head service={service} />
       <ServiceProblem service={service} />
+      <SubjectRemedies id={service.id} />
       <UpgradeInProgress service={service} />
       {isAlias(service) && <p class="soft section">{words.alias}</p>}
       {isExternal(service) && <p class="soft section">{words.external}</p>}

@@ -1,9 +1,11 @@
 /** What is asked before stacks are isolated, stopped or deleted: one, or several that were chosen in the list. */
+
 import { useState } from "preact/hooks";
-import { post, put, remove } from "../../api/client.ts";
+import { post, put } from "../../api/client.ts";
 import type { Environment } from "../../api/types.ts";
 import { store } from "../../context.ts";
 import { Ask } from "../../parts/dialog.tsx";
+import { AskWithEffects, removalOf } from "../../parts/dry-run.tsx";
 import { common } from "../../words/common.ts";
 import { count, speak } from "../../words/index.ts";
 
@@ -20,9 +22,6 @@ export const stackWords = speak(
     stopSays: (services: number, containers: number) =>
       `${common.countServices(services)} with ${common.countContainers(containers)} will stop. You can start them again.`,
     deleteTitle: (what: string) => `Delete ${what}?`,
-    deleteSays: (services: number, containers: number) =>
-      `${common.countServices(services)} and ${common.countContainers(containers)} go with it, and what the containers have written outside of volumes. Volumes with data stay on the hosts; a new stack finds those that have a name, and no others.`,
-    deleteEmpty: "There are no services in it.",
     isolated: "isolated",
     isolatedSays: "Only shared networks, links, load balancers and published ports lead to its containers.",
     isolate: "Isolate",
@@ -39,9 +38,6 @@ export const stackWords = speak(
     stopSays: (services: number, containers: number) =>
       `${common.countServices(services)}（${common.countContainers(containers)}）将停止，之后可以重新启动。`,
     deleteTitle: (what: string) => `删除 ${what}？`,
-    deleteSays: (services: number, containers: number) =>
-      `${common.countServices(services)}和 ${common.countContainers(containers)}将一并删除，包括容器在卷以外写入的数据。有数据的卷会保留在主机上；新应用栈只能找到其中的命名卷。`,
-    deleteEmpty: "其中没有服务。",
     isolated: "已隔离",
     isolatedSays: "只能通过共享网络、链接、负载均衡和发布的端口访问其容器。",
     isolate: "隔离",
@@ -89,21 +85,15 @@ export function ToggleIsolation({ stack, onClose }: { stack: Environment; onClos
 }
 
 export function DeleteStack({ stacks, onClose, onDone }: Props) {
-  const [services, containers] = countAll(stacks);
-  const act = async () => {
-    await forEach(stacks, (stack) => remove(stack.links["self"] ?? ""));
-    onDone?.();
-  };
   return (
-    <Ask
+    <AskWithEffects
       title={stackWords.deleteTitle(nameOf(stacks))}
       verb={common.delete}
       isBad
-      {...(services > 0 && { name: nameOf(stacks) })}
+      changes={stacks.map(removalOf)}
+      nameFor={(effects) => effects.some((each) => each.kind === "service") && nameOf(stacks)}
       onClose={onClose}
-      act={act}
-    >
-      <p>{services > 0 ? stackWords.deleteSays(services, containers) : stackWords.deleteEmpty}</p>
-    </Ask>
+      onDone={onDone}
+    />
   );
 }

@@ -1,6 +1,7 @@
 /** The branch that a stack follows, and its deployments with their logs. */
+
 import { useState } from "preact/hooks";
-import { post, put, remove } from "../../api/client.ts";
+import { post, put } from "../../api/client.ts";
 import type { Environment, GitDeployment, GitSource } from "../../api/types.ts";
 import { listUrl, mayCreate } from "../../context.ts";
 import { ActionButton, Problem } from "../../parts/action.tsx";
@@ -9,6 +10,7 @@ import { Facts } from "../../parts/facts.tsx";
 import { Copyable } from "../../parts/form.tsx";
 import { useLoaded, useTurn } from "../../parts/loaded.ts";
 import { Message } from "../../parts/message.tsx";
+import { openRemedy } from "../../parts/remedy.tsx";
 import { RowMenu } from "../../parts/row-menu.tsx";
 import { common } from "../../words/common.ts";
 import { formatTime, speak } from "../../words/index.ts";
@@ -20,7 +22,6 @@ const words = speak(
     deploy: "Deploy now",
     save: "Save and deploy",
     stop: "Stop following",
-    stopSays: "The services keep running. The variables, the token and the logs are deleted.",
     key: "The repository must give this deploy key read access:",
     privileges: "Privileges on hosts",
     allowed: "Allowed",
@@ -34,7 +35,6 @@ const words = speak(
     deploy: "立即部署",
     save: "保存并部署",
     stop: "停止跟随",
-    stopSays: "服务会继续运行。变量、令牌和日志将被删除。",
     key: "仓库必须授予此部署密钥读取权限：",
     privileges: "主机特权",
     allowed: "已允许",
@@ -46,14 +46,14 @@ const words = speak(
 );
 
 export function StackGit({ stack }: { stack: Environment }) {
-  const [asked, setAsked] = useState<"edit" | "stop" | null>(null);
+  const [isEditing, setEditing] = useState(false);
   const isBusy = ["requested", "running"].includes(stack.redeploy?.state ?? "");
-  const versions = [stack, asked, useTurn(isBusy ? 1500 : 30_000)];
+  const versions = [stack, isEditing, useTurn(isBusy ? 1500 : 30_000)];
   const url = listUrl(`gitsources/${stack.gitSourceId}`);
   const { value: source, error } = useLoaded<GitSource>(url, versions);
   const rows = useLoaded<{ data: GitDeployment[] }>(`${url}/deployments`, versions).value?.data ?? [];
   if (!source) return <Problem error={error} />;
-  const close = () => setAsked(null);
+  const stopFollowing = () => (openRemedy.value = { action: "stop-following", resourceId: stack.id });
   const { redeploy } = stack.actions;
   const queuedFor = stack.redeploy?.services[0]?.message;
   return (
@@ -65,8 +65,8 @@ export function StackGit({ stack }: { stack: Environment }) {
           <RowMenu
             name={gitWords.url}
             items={[
-              mayCreate("gitSource") && { label: `${common.edit}…`, act: () => setAsked("edit") },
-              mayCreate("gitSource") && { label: `${words.stop}…`, isBad: true, act: () => setAsked("stop") },
+              mayCreate("gitSource") && { label: `${common.edit}…`, act: () => setEditing(true) },
+              mayCreate("gitSource") && { label: `${words.stop}…`, isBad: true, act: stopFollowing },
             ]}
           />
         </div>
@@ -90,12 +90,7 @@ export function StackGit({ stack }: { stack: Environment }) {
       {[...rows].reverse().map((row, at) => (
         <Deployment key={row.number} row={row} isOpen={at === 0} />
       ))}
-      {asked === "edit" && <EditSource source={source} url={url} onClose={close} />}
-      {asked === "stop" && (
-        <Ask title={words.stop} verb={words.stop} isBad onClose={close} act={() => remove(url)}>
-          {() => <p>{words.stopSays}</p>}
-        </Ask>
-      )}
+      {isEditing && <EditSource source={source} url={url} onClose={() => setEditing(false)} />}
     </section>
   );
 }

@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
+import { commandLine } from "../../api/program.ts";
 import { endpointUrls, isBuiltIn, keptOf, openUpgrade, sourceOf } from "../../api/services.ts";
 import type { Environment, Service } from "../../api/types.ts";
 import { inEnvironment, mayCreate, mayUse, schemas, store } from "../../context.ts";
@@ -14,6 +15,7 @@ import { Message } from "../../parts/message.tsx";
 import { Power } from "../../parts/power.tsx";
 import { ServiceFence } from "../../parts/service-fence.tsx";
 import { State, wordOf } from "../../parts/state.tsx";
+import { SubjectRemedies } from "../../parts/subject-remedies.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { Tabs } from "../../parts/tabs.tsx";
 import { Timeline, timelineTitle } from "../../parts/timeline.tsx";
@@ -25,11 +27,13 @@ import { NewPasswords, StackOrigin } from "../catalog/origin.tsx";
 import { EditNames } from "../services/service-dialogs.tsx";
 import { otherKinds, ServiceMenu, servicePath } from "../services/service-menu.tsx";
 import { Ways } from "../services/service-upgrade.tsx";
+import { CloneStack, cloneWords } from "./stack-clone.tsx";
 import { Compose } from "./stack-compose.tsx";
 import { DeleteStack, StopStack, stackWords, ToggleIsolation } from "./stack-dialogs.tsx";
 import { StackDomains } from "./stack-domains.tsx";
 import { StackGit } from "./stack-git.tsx";
 import { LatestRelease, Releases, releaseWords } from "./stack-releases.tsx";
+import { StackStandby, standbyWords } from "./stack-standby.tsx";
 import { Webhooks, webhookWords } from "./stack-webhooks.tsx";
 
 const words = speak(
@@ -87,6 +91,7 @@ export default function StackPage({ params }: PageProps) {
       <StackOrigin stack={stack} />
       <NewPasswords stack={stack} />
       <LatestRelease stack={stack} />
+      <SubjectRemedies id={stack.id} />
       {!["deploying", "rolling-back"].includes(stack.release?.state ?? "") && (
         <Upgrades stack={stack} services={services} />
       )}
@@ -102,6 +107,11 @@ export default function StackPage({ params }: PageProps) {
             id: "logs",
             label: common.logs,
             show: () => <Logs list="environments" id={stack.id} />,
+          },
+          !services.some(isBuiltIn) && {
+            id: "standby",
+            label: standbyWords.title,
+            show: () => <StackStandby key={stack.id} stack={stack} />,
           },
           !services.some(isBuiltIn) &&
             !!schemas.value?.has("webhook") && {
@@ -132,13 +142,13 @@ function Overview({ stack, services }: { stack: Environment; services: readonly 
   );
 }
 
-type Window = "copy" | "edit" | "isolation" | "stop" | "delete" | null;
+type Window = "clone" | "copy" | "edit" | "isolation" | "stop" | "delete" | null;
 
 function Head({ stack, services }: { stack: Environment; services: readonly Service[] }) {
   const [window, setWindow] = useState<Window>(null);
   const close = () => setWindow(null);
   const name = stack.name ?? stack.id;
-  const { activateservices, deactivateservices, remove, update, upgrade } = stack.actions;
+  const { activateservices, clone, deactivateservices, remove, update, upgrade } = stack.actions;
   // The stack of the built-in balancer is the cluster's.
   const isOpen = !services.some(isBuiltIn);
   return (
@@ -176,6 +186,7 @@ function Head({ stack, services }: { stack: Environment; services: readonly Serv
                   act: () => setWindow("isolation"),
                 }
               : null,
+            isOpen && clone ? { label: `${cloneWords.verb}…`, act: () => setWindow("clone") } : null,
             ...(isOpen ? otherKinds(stack.id) : []),
             { label: copyAsTitle(), isLocal: true, act: () => setWindow("copy") },
             deactivateservices && services.some((each) => each.actions["deactivate"])
@@ -189,10 +200,11 @@ function Head({ stack, services }: { stack: Environment; services: readonly Serv
       {window === "copy" && (
         <CopyAs
           self={stack.links["self"] ?? ""}
-          commands={[`corral stack inspect ${quote(name)}`, `corral stack export ${quote(name)}`]}
+          commands={[commandLine(`stack inspect ${quote(name)}`), commandLine(`stack export ${quote(name)}`)]}
           onClose={close}
         />
       )}
+      {window === "clone" && <CloneStack stack={stack} onClose={close} />}
       {window === "edit" && <EditNames row={stack} onClose={close} />}
       {window === "isolation" && <ToggleIsolation stack={stack} onClose={close} />}
       {window === "stop" && <StopStack stacks={[stack]} onClose={close} />}
