@@ -30,7 +30,7 @@ UI_NAMES = {"environment": "stack", "project": "environment"}
 """Types that have another name in the UI than in the API."""
 UNAUDITED_TYPES = ("publish", "scripts", "userPreference")
 """The API resource types for which no request is logged."""
-UNAUDITED_ACTIONS = ("exportconfig", "images", "logs", "lookup", "plan")
+UNAUDITED_ACTIONS = ("exportconfig", "images", "logs", "lookup", "plan", "planclone", "planrescue", "planvolumemoves")
 """Actions that change nothing, give no access and test no secret.  All others are logged."""
 
 _ID = re.compile(r"[\w.:!-]{1,100}\Z")
