@@ -5,9 +5,6 @@ the Raft log before it calls `create`; later leaders only search for the instanc
 instances, even if the provider's calls are not idempotent.
 
 Each `after_` function returns the command that updates the row, or None if nothing changes. `now` is in epoch ms.
-
-Providers' lists lag, so an empty one is believed only after `quiet_after`. That assumes that no call is on its way for
-ten minutes.
 """
 
 from collections.abc import Sequence

@@ -7,9 +7,6 @@
         TIME.whole           marks a snapshot as complete and on the disk
 
 A pooled volume's folder `_data` is a link into a generation, so no container starts while the pool is not mounted.
-
-Bind options instead would change every launch config and could not cover anonymous volumes, and a mount would not
-outlast a reboot.
 """
 
 import logging

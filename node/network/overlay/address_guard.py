@@ -2,6 +2,9 @@
 
 The ports follow the engine's list of containers and not the reports in the state, so this works without a leader.
 node.plan.host.bridge_rules explains the rules.
+
+The hosts at both ends filter. The one that started the newer container knew of both, so a reused address inherits no
+access even while the other daemon is down.
 """
 
 import logging

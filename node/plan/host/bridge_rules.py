@@ -6,9 +6,6 @@ started, a Kubernetes pod or a foreign container. It may use any free address, b
 
 The network policy needs connection tracking, which many kernels lack for bridges. So only peers are bridged directly.
 All other packets of isolated containers are routed through the host, and filtered like those between hosts.
-
-The hosts at both ends filter. The one that started the newer container knew of both, so a reused address inherits no
-access even while the other daemon is down.
 """
 
 from collections.abc import Iterable, Mapping

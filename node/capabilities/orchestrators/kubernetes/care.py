@@ -5,9 +5,6 @@ Each host waits for its own Node, finds the data of its own pods, and evicts the
 One host of the control plane applies the add-ons, gives users with the role `restricted` access to labelled namespaces,
 and syncs all Nodes with their hosts. Nothing changes while this host's copy of Corral's state is outdated, or the
 cluster is paused after a restore.
-
-It polls, with no watch. Two hosts that sync at once do no harm, since a patch names the Node's version. A kubelet is
-silent when its Lease stays the same from step to step, so no two clocks are compared.
 """
 
 import logging

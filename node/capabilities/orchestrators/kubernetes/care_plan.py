@@ -1,6 +1,9 @@
 """Planner for Kubernetes Nodes: syncs them with their hosts, detects dead hosts, and picks pods to evict. Pure.
 
 Corral marks its own changes to a Node, and reverts no others.
+
+Two hosts that sync at once do no harm, since a patch names the Node's version. A kubelet is silent when its Lease
+stays the same from step to step, so no two clocks are compared.
 """
 
 import re
