@@ -13,8 +13,7 @@ from node.api.calls.call import Call
 from node.api.definitions.settings import DOWNLOADS
 from node.api.definitions.webhooks import PATH as WEBHOOKS
 from node.api.downloads import handle_download
-from node.api.pages.assets import handle_asset
-from node.api.pages.ui import with_web_ui
+from node.api.pages.ui import handle_asset, with_web_ui
 from node.api.v1 import Api, OtherApi
 from node.auth.browser_logins import PATH as LOGIN
 from node.http.server.errors import JSON, ApiError

@@ -39,7 +39,6 @@ from node.api.definitions.stack_plans import (
 )
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
-from node.api.pages import explorer
 from node.api.required_volumes import check_required_volumes
 from node.api.resources import methods, schemas
 from node.api.resources.command_line import has_ticket, read_command_line, send_archive, send_package
@@ -68,15 +67,10 @@ READ_TIMEOUT = 5.0
 """Seconds that a linearizable read waits for a majority of the Raft voters."""
 FREED_AT_ONCE = 50
 """Number of cached results of an outdated state that are freed before other tasks get to run."""
-SMALL_PAGE_BYTES = 64 * 1024
-"""Largest JSON response that is turned into HTML for browsers in the event loop; larger ones use a thread."""
 Answer = tuple[int, Json | bytes | Response]
 """An HTTP status with a JSON body, which may be serialized already, or with a complete response, such as a file."""
 OtherApi = Callable[[Call, Request, str], Awaitable[Response]]
 """Handler of another API, such as the catalog, for authenticated requests; the last argument is the HTTP method."""
-
-
-OPEN_WARNING = "Access control is off: anyone who reaches this page administers the cluster."
 
 
 @dataclass(slots=True)
@@ -86,7 +80,6 @@ class _Exchange:
     request: Request
     headers: dict[str, str]
     params: Params = ()
-    is_html: bool = False
     call: Call | None = None
     """The call whose state the answer shows."""
     audited: AuditedRequest | None = None
@@ -170,10 +163,7 @@ class Api:
         if (stale_since := self._replica.stale_since) is not None:
             headers["X-Corral-Stale-Since"] = format_time(stale_since)
         response = Response(response.status, response.body, (*response.headers, *headers.items()))
-        if not exchange.is_html:
-            return await self._compressor.compress(request, exchange.call, exchange.params, response)
-        page = partial(self._page, request, response, exchange.call)
-        return page() if len(response.body) <= SMALL_PAGE_BYTES else await self._node.offload(page)
+        return await self._compressor.compress(request, exchange.call, exchange.params, response)
 
     async def _renew_index(self) -> None:
         """Forget what was computed for an earlier state; in pieces, because it may be 100,000 objects."""
@@ -194,17 +184,6 @@ class Api:
         if entry is not None:
             self._node.audit(entry)
 
-    def _page(self, request: Request, response: Response, call: Call | None) -> Response:
-        """Return the answer as an HTML page."""
-        body = msgspec.json.decode(response.body)
-        if not isinstance(body, dict):
-            return response
-        warning = OPEN_WARNING if self._replica.state.cluster.open_access else None
-        url = f"{request.path}?{request.query}" if request.query else request.path
-        find = partial(schemas.schema_or_none, call)
-        page = explorer.Page(urls_of(request, Scope()).base, url, body, find, warning)
-        return explorer.render_page(page, response.status, response.headers)
-
     async def _handle_v1(self, request: Request, exchange: _Exchange) -> Response:
         urls, headers = urls_of(request, Scope()), exchange.headers
         headers["X-API-Schemas"] = f"{urls.base}/v1/schemas"
@@ -212,7 +191,6 @@ class Api:
             headers[cookie[0]] = cookie[1]
         params = exchange.params = parse_params(request.query)
         query = dict(params)
-        exchange.is_html = browser.wants_html(request, params)
         path = parse_path(request.path)
         method = method_of(request, params)
         browser.check_csrf(request, method, urls)
@@ -224,7 +202,6 @@ class Api:
         exchange.audited = None if method == "GET" else audited
         public_handler = _PUBLIC_HANDLERS.get((path.type or "").lower())
         if public_handler is not None and (answer := await public_handler(self, audited, urls)) is not None:
-            exchange.is_html = exchange.is_html and ("Content-Type", JSON) in answer.headers
             return answer
         caller = audited.caller = await self._latest_caller(request, query)
         if await self._waits_for_latest(request, query):
@@ -232,16 +209,12 @@ class Api:
         is_project = _is_project(path)
         call = exchange.call = self._scoped(request, caller, path.scope, query, base=urls, is_unscoped=is_project)
         audited.call = call
-        if exchange.is_html:
-            # HTML forms also send empty inputs, and need all fields.
-            params = [(name, value) for name, value in params if value and name != "fields"]
         headers["X-API-Schemas"] = call.urls.collection("schemas")
         headers["X-API-Account-Id"] = format_id("project", call.scope or caller.account_id) or ADMIN_ACCOUNT
         if path.action is not None and method != "POST":
             raise ApiError("Method not allowed", "an action is run with POST")
         status, body = await self._dispatch(exchange, call, path, method, params)
         if isinstance(body, Response):
-            exchange.is_html = False
             return body
         if isinstance(body, bytes):
             return _json(status, body)

@@ -106,12 +106,6 @@ def test_what_another_port_is_sent_does_not_open_the_api(page: Page, node: Light
     assert "token=" in sent["cookie"]
     assert node.ask("GET", "/v1/accounts", headers={"Cookie": sent["cookie"]}).status == 401
 
-    page.goto(address_of(node, "/v1/accounts"))
-    expect(page.get_by_role("heading", name="account list")).to_be_visible()
-    expect(page).to_have_url(address_of(node, "/v1/accounts"))
-    page.get_by_role("link", name="JSON").click()
-    expect(page.locator("body")).to_contain_text('"resourceType":"account"')
-
 
 def test_wrong_passwords_have_to_wait(page: Page, node: LightNode) -> None:
     page.goto(address_of(node))

@@ -1,4 +1,4 @@
-"""Special rules for browsers: they get HTML pages instead of JSON, and their changes need a CSRF token.
+"""Special rules for browsers: outside of `/v1` they get the web pages, and their changes need a CSRF token.
 
 Pure.  A browser sends cookies and saved passwords for every page that it shows.  So a change from a browser must have
 the CSRF cookie's value in a header, which only our own pages can set.  Rules: docs/reference/api.md, "Browsers".

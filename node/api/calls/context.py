@@ -89,7 +89,7 @@ def unauthorized(request: Request) -> ApiError:
     """Return the 401 error for a request: `SessionEnded` if it relied on a session cookie, else `Unauthorized`.
 
     The CHALLENGE header, which opens a browser's password dialog, is omitted for websockets, for requests with
-    `X-API-No-Challenge: true`, and with the cookie of our pages: the explorer then asks again with the other half.
+    `X-API-No-Challenge: true`, and with the cookie of our pages, which have a login of their own.
     """
     is_quiet = (request.header("x-api-no-challenge") or "").lower() == "true" or request.header("upgrade") is not None
     headers = () if is_quiet or is_half_session(session_cookie(request)) else (CHALLENGE,)

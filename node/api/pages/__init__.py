@@ -1,1 +1,1 @@
-"""The API as HTML pages."""
+"""Serving of the web pages."""

@@ -11,6 +11,7 @@ lazy import gzip
 
 from node.api.calls.browser import wants_html
 from node.api.resources.parse import parse_params
+from node.http.server.errors import http_error
 from node.http.server.messages import Handler, Request, Response
 
 FOLDER = Path(__file__).parents[2] / "web" / "dist"
@@ -28,7 +29,7 @@ POLICY = (
 _NOT_BUILT = b"""<!doctype html><html lang="en"><meta charset="utf-8"><title>Corral</title>
 <p>This node runs from a checkout in which the web pages are not built. Run <code>scripts/build</code>, then load this
 page again. The API is at <a href="/v1">/v1</a>."""
-_HASHED = re.compile(r"[A-Za-z0-9_.-]+-[A-Z0-9]{8}\.(js|css)\Z")
+_ASSET = re.compile(r"/static/(?P<name>[A-Za-z0-9_.-]+-[A-Z0-9]{8}\.(?P<type>js|css))\Z")
 _TYPES = {"js": "text/javascript; charset=utf-8", "css": "text/css; charset=utf-8"}
 _PAGE_HEADERS = (
     ("Content-Type", "text/html; charset=utf-8"),
@@ -52,14 +53,14 @@ def with_web_ui(fallback: Handler) -> Handler:
     return handle
 
 
-def asset_response(request: Request, name: str) -> Response | None:
-    """Return a script or a style sheet of the pages; None if there is none of that name."""
-    match = _HASHED.match(name)
-    content = None if match is None else _read(FOLDER / f"{name}.gz")
+async def handle_asset(request: Request) -> Response:
+    """Answer a GET or HEAD of a script or a style sheet below /static/, without a login; anything else gets 404."""
+    match = _ASSET.match(request.path) if request.method in ("GET", "HEAD") else None
+    content = None if match is None else _read(FOLDER / f"{match['name']}.gz")
     if match is None or content is None:
-        return None
+        return http_error(404)
     headers = [
-        ("Content-Type", _TYPES[match[1]]),
+        ("Content-Type", _TYPES[match["type"]]),
         # The name changes with the content.
         ("Cache-Control", "public, max-age=31536000, immutable"),
         ("X-Content-Type-Options", "nosniff"),

@@ -123,13 +123,3 @@ def find_schema(call: Call, name: str) -> Json:
         why = definition.access_hint if definition is not None else None
         raise ApiError("Not Found", why or f"there is no type {name[:60]}; see {call.urls.collection('schemas')}")
     return render_schema(call, definition)
-
-
-def schema_or_none(call: Call | None, name: str) -> Json | None:
-    """Like `find_schema`, but return None instead of raising, and also if `call` is None."""
-    definition = BY_PATH.get(name.lower())
-    return (
-        None
-        if call is None or definition is None or not is_visible(call, definition)
-        else render_schema(call, definition)
-    )

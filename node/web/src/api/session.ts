@@ -5,7 +5,6 @@
 import { inBrowser } from "../memory.ts";
 
 export const SESSION_HEADER = "X-API-Session";
-/** The API's explorer reads it, too. */
 const NAME = "session";
 
 export const sessionHalf = (): string | null => inBrowser.get(NAME);

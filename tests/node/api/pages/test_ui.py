@@ -36,9 +36,12 @@ async def test_other_clients_get_the_api_there(headers: dict[str, str]) -> None:
     assert (header(answer, "Content-Type") or "").startswith("application/json")
 
 
-async def test_browser_still_sees_the_api_below_v1() -> None:
-    answer = await Client(FakeReplica()).raw("GET", "/v1/services", headers=FIREFOX)
-    assert b"Corral API" in answer.body
+@pytest.mark.parametrize(
+    "path", ["/v1", "/v1/services", "/v1/services?_format=html", "/v1/hosts/1h9", "/?_format=json"]
+)
+async def test_browser_gets_json_from_the_api(path: str) -> None:
+    answer = await Client(FakeReplica(open_access=True)).raw("GET", path, headers=FIREFOX)
+    assert (header(answer, "Content-Type") or "").startswith("application/json")
 
 
 @pytest.mark.parametrize("accepted", ["gzip, br", ""])
@@ -50,7 +53,19 @@ async def test_file_is_compressed_for_those_who_take_it_so_and_kept_for_good(acc
     assert "immutable" in (header(answer, "Cache-Control") or "")
 
 
-@pytest.mark.parametrize("name", ["main-ZZZZZZZZ.js", "index.html", "../index.html", f"{SCRIPT}.gz", "licenses.txt"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "",
+        "main-ZZZZZZZZ.js",
+        "index.html",
+        "../index.html",
+        "%2e%2e/index.html",
+        f"{SCRIPT}.gz",
+        f"x/{SCRIPT}",
+        "licenses.txt",
+    ],
+)
 async def test_nothing_else_of_the_folder_is_served(name: str) -> None:
     assert (await Client(FakeReplica()).raw("GET", f"/static/{name}")).status == 404
 

@@ -120,7 +120,7 @@ def test_package_installs_as_what_runs_here(tmp_path: Path) -> None:
     words = ["install", "--quiet", "--disable-pip-version-check", "--no-deps", "--no-index", "--target", "there", NAME]
     subprocess.run([sys.executable, "-m", "pip", *words], cwd=tmp_path, check=True, timeout=120)
     root = Path(__file__).parents[4]
-    for name in ("node/api/pages/static/explorer.js", "node/daemon.py", "dns/server.py", "protocol/raft/core.py"):
+    for name in ("node/api/metrics/files/dashboard.json", "node/daemon.py", "dns/server.py", "protocol/raft/core.py"):
         assert (tmp_path / "there" / name).read_bytes() == (root / name).read_bytes()
     assert (tmp_path / "there" / "bin" / "corral").exists()
     ask = "import sys; sys.path.insert(0, '.'); from node.installation import wheels; print(wheels.package_digest())"
