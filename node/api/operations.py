@@ -219,6 +219,7 @@ class NodeOperations:
                 environment_id=host.environment_id,
                 resource_type="host",
                 resource_id=f"1h{host.id}",
+                resource_name=host.name,
             )
         )
         with trio.move_on_after(AUDIT_TIMEOUT):

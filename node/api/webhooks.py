@@ -119,6 +119,7 @@ class Webhooks:
                 environment_id=row.stack.environment_id,
                 resource_type="environment",
                 resource_id=row.id.partition("-")[0],
+                resource_name=row.stack.name,
                 code=status,
             )
             self._node.audit(entry)

@@ -273,7 +273,8 @@ class Admission:
             command = msgspec.structs.replace(command, worker_keys=keys)
         done = await self.consensus.submit(command)
         log.info("admitted %s (%s) to %s", request.facts.name, node[:8], environment.name)
-        self.audit(join_entry(state, request.token, request.facts.advertise, done.id, round(self.now() * 1000)))
+        now = round(self.now() * 1000)
+        self.audit(join_entry(self.consensus.state, request.token, request.facts.advertise, done.id, now))
         # After the admission: each later rotation has a copy for the new host.
         ring = ring_of(self.identity, self.consensus.state.cluster.key_rotation)
         ring = ring.of_workers(environment.id) if token.is_worker else ring

@@ -8,6 +8,14 @@ AuthType = Literal["AdminAuth", "BasicAuth", "RegistrationToken", "TokenAccount"
 """How a caller authenticated, in the words of the v1 API's audit logs."""
 
 
+class AuditedService(msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True):
+    """A service for which an audit entry counts, although the request was about its stack or its container."""
+
+    id: int
+    name: str
+    """`STACK/SERVICE`, at the time of the request."""
+
+
 class AuditEntry(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """One request or attempt, as the host that received it reports it; contains no secrets."""
 
@@ -26,6 +34,9 @@ class AuditEntry(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     """The environment whose members see the entry; None: only administrators and the caller."""
     resource_type: str | None = None
     resource_id: str | None = None
+    resource_name: str = ""
+    """The resource's name at the time of the request, such as `web/nginx`; empty if it has none, or was not found."""
+    services: tuple[AuditedService, ...] = ()
     code: int = 200
     """The HTTP status of the answer."""
     request: str = ""
@@ -51,3 +62,5 @@ class AuditRow(AuditEntry, frozen=True, kw_only=True, forbid_unknown_fields=True
     id: int
     host_id: int | None = None
     """The host that received the request: no host can report for another."""
+    environment_name: str = ""
+    """The name that the environment had when the entry was written."""

@@ -47,6 +47,7 @@ def join_entry(state: State, proof: TokenProof, address: str, host_id: int | Non
     """
     token = next((row for row in state.tokens.values() if row.token_id == proof.token_id), None)
     environment_id = None if token is None else token.environment_id
+    host = state.hosts.get(host_id or 0)
     return AuditEntry(
         created=now,
         event=JOIN,
@@ -57,5 +58,6 @@ def join_entry(state: State, proof: TokenProof, address: str, host_id: int | Non
         environment_id=environment_id,
         resource_type="host",
         resource_id=None if host_id is None else f"1h{host_id}",
+        resource_name="" if host is None else host.name,
         code=401 if host_id is None else 201,
     )

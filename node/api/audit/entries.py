@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from node.api.audit.names import affected_services, resource_name
 from node.api.audit.redaction import HIDDEN, is_sensitive_name, to_bounded_json, without_secrets
 from node.api.calls.access import login_of
 from node.api.calls.call import Call
@@ -18,11 +19,12 @@ from node.api.calls.ids import format_id, parse_id
 from node.api.definitions import BY_ID, definition_of_row
 from node.api.definitions.definition import Definition
 from node.api.definitions.stack_plans import STACK_PLAN
+from node.api.definitions.stacks import STACK
 from node.api.resources.parse import ResourcePath, parse_body
 from node.auth.access import ANONYMOUS, Caller
 from node.http.server.errors import ApiError
 from node.http.server.messages import Request, Response
-from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, Issuer, State
+from node.model import ADMIN_ACCOUNT_ID, AuditedService, AuditEntry, Host, Issuer, State
 from node.state.tables.audit import LOGIN, LOGOUT, MAX_TEXT, MAX_WORD
 from node.state.tables.members import find_account
 
@@ -93,6 +95,7 @@ def entry_of(
     old = definition.values(call, audited.row) if call and definition.values and audited.row is not None else {}
     resource_id = _resource_id(audited.path, body)
     is_known = caller.kind != "anonymous"
+    shown = body if resource_id is not None and body.get("id") == resource_id else old
     return AuditEntry(
         created=now,
         event=f"api.{UI_NAMES.get(definition.id, definition.id)}.{verb}",
@@ -104,6 +107,8 @@ def entry_of(
         environment_id=_environment(audited, definition, old or body, resource_id, state) if is_known else None,
         resource_type=definition.id,
         resource_id=resource_id,
+        resource_name=resource_name(state, definition.id, shown),
+        services=_services(audited, resource_id, response.status, state),
         code=response.status,
         request=_redacted_json(input_type, _request_body(audited), resource_id) if is_known else "",
         response=_redacted_json(BY_ID.get(str(body.get("type"))), body, resource_id) if is_known else "",
@@ -111,6 +116,18 @@ def entry_of(
         if response.status < 400
         else "",
     )
+
+
+def _services(
+    audited: AuditedRequest, resource_id: str | None, status: int, state: State
+) -> tuple[AuditedService, ...]:
+    """Return the services for which the entry counts besides its resource; `state` is that after the request."""
+    if audited.call is None:
+        return ()
+    is_stack_changed = audited.definition is STACK and status < 400
+    row = state.stacks.get(parse_id(resource_id or "") or 0) if is_stack_changed else audited.row
+    before = audited.call.state
+    return affected_services(before, state if is_stack_changed else before, row)
 
 
 def _object(body: bytes) -> Mapping[str, Any]:
@@ -166,7 +183,7 @@ def issuing_account(state: State, issuer: Issuer | None) -> int | None:
 
 
 def name_caller(caller: Caller, state: State, host: Host | None) -> str:
-    """Return a display name for the caller, such as `alice (key ci)` or `root on h1`.
+    """Return a display name for the caller, such as `alice (key ci)`, `key ci (made by bob)` or `root on h1`.
 
     `host` is the host that served the request.
     """
@@ -180,6 +197,8 @@ def name_caller(caller: Caller, state: State, host: Host | None) -> str:
         return f"git deployment {caller.deployment[1]} of {stack.name}"
     key = state.api_keys.get(caller.key_id or 0)
     shown = None if key is None else f"key {key.name or key.public}"
+    if caller.account_id is None and (issuer_id := issuing_account(state, Issuer(key_id=caller.key_id))) is not None:
+        return f"{shown} (made by {_name(state, issuer_id)})"
     if caller.account_id is None:
         return shown or "anonymous: access control is off"
     name = _name(state, caller.account_id)
@@ -235,5 +254,6 @@ def _entry_of_login(
         client=audited.request.client,
         resource_type="account",
         resource_id=format_id("account", target_id),
+        resource_name="" if target_id is None else who[:MAX_WORD],
         code=status,
     )

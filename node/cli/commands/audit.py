@@ -23,72 +23,77 @@ LINES = 50
 """Default number of entries to print."""
 POLL = 1.0
 """Seconds between polls for new entries."""
+SHOWN_SERVICES = 3
+"""Most services that the table names for one entry."""
 _ID = re.compile(r"1[a-z]+[0-9]+|1s!.+")
+_MADE_BY = re.compile(r"key .* \(made by (.+)\)(?:, \d+ times)?")
 
 
 @dataclass(frozen=True, slots=True)
 class AuditQuery:
     """The filters that the user gave for the audit log.
 
-    `since` is a duration such as `24h`, `user` a login or an account id, and `resource` a resource id or type. `failed`
-    keeps only requests whose status was not 2xx.
+    `since` is a duration such as `24h`, `user` a login or an account id, and `resource` holds the query parameters from
+    `find_resource`. `failed` keeps only requests whose status was not 2xx.
     """
 
     since: str | None
     user: str | None
-    resource: str | None
+    resource: dict[str, str]
     failed: bool
 
     def params(self, now: float) -> dict[str, str]:
         """Return the filters as the API's query parameters."""
-        params = {}
+        params = dict(self.resource)
         if self.since is not None:
             params["created_gte"] = str(round((now - parse_span(self.since)) * 1000))
         if self.failed:
             params["responseCode_notlike"] = "2%"
         if self.user is not None:
             is_id = _ID.fullmatch(self.user) is not None
-            params |= {"authenticatedAsAccountId": self.user} if is_id else {"description_like": f"{self.user}%"}
-        if self.resource is not None:
-            is_id = _ID.fullmatch(self.resource) is not None
-            params |= {"resourceId": self.resource} if is_id else {"resourceType": self.resource}
+            params |= {"authenticatedAsAccountId": self.user} if is_id else {"description_like": f"%{self.user}%"}
         return params
 
     def exact_matches(self, rows: list[Json]) -> list[Json]:
-        """Return the rows that match `user` and `resource` exactly.
-
-        The API's filters are looser: the user `al` also matches `alice`, and the id `1s5` also matches `1e5`, since
-        only its number is compared.
-        """
-        user, resource = self.user, self.resource
-        if user is not None and _ID.fullmatch(user) is None:
-            rows = [row for row in rows if re.split(r" \(|, ", row["description"])[0].lower() == user.lower()]
-        if resource is not None and _ID.fullmatch(resource):
-            rows = [row for row in rows if row["resourceId"] == resource]
-        return rows
+        """Return the rows of exactly `user`.  The API's filter is looser: `al` also matches `alice`."""
+        if self.user is None or _ID.fullmatch(self.user):
+            return rows
+        return [row for row in rows if self.user.lower() in _people(row["description"].lower())]
 
 
-def find_resource(session: ApiSession, text: str) -> str:
-    """Resolve the value of --resource to a resource id or a type name; CliError if it is unknown or ambiguous."""
+def _people(who: str) -> tuple[str, ...]:
+    """Return the caller in an entry's description, and for an environment's key also the person who made it."""
+    caller, made = re.split(r" \(|, ", who)[0], _MADE_BY.fullmatch(who)
+    return (caller, made[1]) if made else (caller,)
+
+
+def find_resource(session: ApiSession, text: str) -> dict[str, str]:
+    """Return the query parameters for the value of --resource; CliError if nothing has or had that name."""
     if _ID.fullmatch(text):
-        return text
+        return {"of": text}
     try:
-        return find_type(session, text)
+        return {"resourceType": find_type(session, text)}
     except NameNotFound:
         pass
-    found = {each.id: noun for noun in PLURALS for each in session.candidates(noun) if text in each.names}
-    if len(found) == 1:
-        return next(iter(found))
-    if found:
-        listed = ", ".join(f"{noun} {key}" for key, noun in found.items())
-        raise CliError(f"several resources are called {clean(text[:100])!r}", f"there are: {listed}", "use the id")
-    why = "there is no type and no resource of that name now"
-    raise CliError(f"no resource {clean(text[:100])!r}{session.where}", why, "name a removed one by its id, as 1s5")
+    # The ids also find what happened under earlier names.
+    ids = [each.id for noun in PLURALS for each in session.candidates(noun) if text in each.names]
+    if not ids and not session.client.get(_log_path(session), of=text, limit="1")["data"]:
+        why = "no type or resource has that name, and the log has no entry for it"
+        raise CliError(f"no resource {clean(text[:100])!r}{session.where}", why, "see `node audit` for the names")
+    return {"of": ",".join(dict.fromkeys((text, *ids)))}
+
+
+def _log_path(session: ApiSession) -> str:
+    return f"{'/v1' if session.target.environment is None else session.scope}/auditlogs"
 
 
 def _resource(row: Json) -> str:
-    """The id, and the name that it had in the answer."""
-    return " ".join(str(part) for part in (row.get("resourceId"), _object(row, "responseObject").get("name")) if part)
+    """The id, the name that it had, and the services that were changed with it."""
+    name = row.get("resourceName") or _object(row, "responseObject").get("name")
+    services = [each.removeprefix(f"{name}/") for each in row.get("serviceNames") or ()]
+    more = [f"and {len(services) - SHOWN_SERVICES} more"] if len(services) > SHOWN_SERVICES else []
+    listed = services and f"({', '.join(services[:SHOWN_SERVICES] + more)})"
+    return " ".join(str(part) for part in (row.get("resourceId"), name, listed) if part)
 
 
 def _change(row: Json) -> str:
@@ -115,6 +120,7 @@ COLUMNS = [
     Column("FROM", lambda row: row.get("clientIp"), is_wide=True),
     Column("WHAT", lambda row: str(row["eventType"]).removeprefix("api.")),
     Column("RESOURCE", _resource),
+    Column("ENVIRONMENT", lambda row: row.get("projectName"), is_wide=True),
     Column("CODE", lambda row: row.get("responseCode")),
     Column("CHANGE", _change, is_whole=True),
 ]
@@ -135,13 +141,13 @@ COLUMNS = [
     "--user",
     metavar="LOGIN",
     shell_complete=complete_names("account"),
-    help="Only changes by this login or account id.",
+    help="Only changes by this account id, or by this login and the keys that it made.",
 )
 @click.option(
     "--resource",
     metavar="NAME|ID|TYPE",
     shell_complete=complete_names("service", "stack", "container", "host"),
-    help="Only changes of a resource, or of a type: web/nginx, 1s5, service.",
+    help="Only changes of a resource, even a deleted one, or of a type: web/nginx, 1s5, service.",
 )
 @click.option("--failed", is_flag=True, help="Only changes that were refused or may not have happened.")
 @click.option(
@@ -165,14 +171,13 @@ def command(
 
     Administrators see the log of the whole cluster, or with --env only that of one environment.
     """
-    wanted = AuditQuery(since, user, None if resource is None else find_resource(session, resource), failed)
-    scope = "/v1" if session.target.environment is None else session.scope
-    path, params = f"{scope}/auditlogs", wanted.params(time.time())
+    wanted = AuditQuery(since, user, {} if resource is None else find_resource(session, resource), failed)
+    path, params = _log_path(session), wanted.params(time.time())
     newest = session.client.get(path, sort="id", order="desc", limit=str(lines), **params)["data"]
     rows = wanted.exact_matches(newest[::-1])
     if not follow:
         session.printer.rows(COLUMNS, rows)
-        if not rows and wanted != AuditQuery(None, None, None, failed=False):
+        if not rows and wanted != AuditQuery(None, None, {}, failed=False):
             session.note("the log has no such change")
         return
     known = {"id_gt": newest[0]["id"]} if newest else {}

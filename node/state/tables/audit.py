@@ -8,8 +8,10 @@ address. Age is the order of arrival, regardless of timestamps.
 
 from collections.abc import Iterable, Sequence
 
+import msgspec
+
 from node.commands import RecordAudit
-from node.model import AuditEntry, AuditRow, Done, Host, RefusedError
+from node.model import AuditedService, AuditEntry, AuditRow, Done, Environment, Host, RefusedError
 from node.model.fairness import round_robin
 from node.state.handlers import handles
 from node.state.texts.cipher import plain_length
@@ -26,6 +28,8 @@ MAX_CLOCK_SKEW_MS = 86_400_000
 """An entry's timestamp is replaced by the leader's time if the two differ by more than this."""
 MAX_TEXT = 2048
 """Maximum length of an entry's `request`, `response` and `before`, in characters."""
+MAX_SERVICES_BYTES = 1000
+"""Maximum encoded size of the services that one entry names."""
 MAX_WORD = 255
 """Maximum length of every other string of an entry, in characters."""
 
@@ -43,13 +47,22 @@ def record_audit(txn: Txn, command: RecordAudit) -> Done:
         fields = {name: getattr(entry, name) for name in AuditEntry.__struct_fields__}
         if abs(txn.at - entry.created) > MAX_CLOCK_SKEW_MS:
             fields["created"] = txn.at
+        if (environment := txn.table(Environment).get(entry.environment_id or 0)) is not None:
+            fields["environment_name"] = environment.name[:MAX_WORD]
         txn.put(AuditRow(id=txn.next_id(AuditRow), host_id=host_id, **fields))
     for row_id in rows_to_evict(txn.table(AuditRow).values()):
         txn.drop(AuditRow, row_id)
     return Done("auditLog", len(new))
 
 
+def encoded_bytes(service: AuditedService) -> int:
+    """Return what a service takes of an entry's MAX_SERVICES_BYTES."""
+    return len(msgspec.msgpack.encode(service))
+
+
 def _check(entry: AuditEntry) -> None:
+    if sum(map(encoded_bytes, entry.services)) > MAX_SERVICES_BYTES:
+        raise RefusedError("MaxLimitExceeded", "an audit entry names too many services", "services")
     for name in AuditEntry.__struct_fields__:
         value = getattr(entry, name)
         longest = MAX_TEXT if name in ("request", "response", "before") else MAX_WORD

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from node.commands import RecordAudit
-from node.model import AuditEntry
+from node.model import AuditedService, AuditEntry
 from tests.fakes.replica import ME
 from tests.node.cli.conftest import Result, Typed
 from tests.node.cli.served import Served
@@ -47,8 +47,8 @@ def ids(result: Result) -> list[str]:
 
 def test_log_is_a_table_with_the_newest_last(log: Served, typed: Typed) -> None:
     lines = typed("audit").out.splitlines()
-    assert lines[0].split() == ["TIME", "WHO", "FROM", "WHAT", "RESOURCE", "CODE", "CHANGE"]
-    assert lines[1].split()[1:] == ["alice", "192.0.2.1", "stack.create", "1e1", "web", "201", "name", "web"]
+    assert lines[0].split() == ["TIME", "WHO", "FROM", "WHAT", "RESOURCE", "ENVIRONMENT", "CODE", "CHANGE"]
+    assert lines[1].split()[1:] == ["alice", "192.0.2.1", "stack.create", "1e1", "web", "Default", "201", "name", "web"]
     assert lines[2].endswith("scale 2 → 3")
     assert "service.delete" in lines[3]
 
@@ -94,9 +94,18 @@ def test_resource_that_nothing_is_called_is_refused(log: Served, typed: Typed) -
     result = typed("audit", "--resource", "web/nignx")
     assert (result.code, result.out) == (1, "")
     assert "no resource 'web/nignx'" in result.err
-    for stack in ("a", "b"):
-        typed("service", "create", f"{stack}/nginx", "nginx", "--create-stack")
-    assert "service 1s1, service 1s2" in typed("audit", "--resource", "nginx").err
+
+
+def test_deleted_service_is_found_with_its_releases_and_a_person_with_her_keys(log: Served, typed: Typed) -> None:
+    services = tuple(AuditedService(id=number, name=f"gone/{name}") for number, name in enumerate("abcde", 7))
+    entry = AuditEntry(
+        created=log.replica.now, event="api.stack.apply", who="key ci (made by alice)", resource_id="1e9",
+        resource_name="gone", services=services,
+    )  # fmt: skip
+    log.replica.apply(RecordAudit(node=ME, entries=(entry,)))
+    assert "1e9 gone (a, b, c, and 2 more)" in typed("audit", "--resource", "gone/e").out
+    assert ids(typed("audit", "-q", "--resource", "1s7")) == ["1al4"]
+    assert ids(typed("audit", "-q", "--user", "alice")) == ["1al1", "1al2", "1al4"]
 
 
 def test_conditions_that_nothing_meets_are_not_met_with_silence(log: Served, typed: Typed) -> None:
@@ -120,7 +129,7 @@ def test_following_an_empty_log_begins_with_the_first_change(served: Served, typ
     with started(served, "audit", "-f") as process:
         assert process.stdout is not None
         typed("stack", "create", "shop")
-        assert "root on h1  192.0.2.1  stack.create  1e1 shop  201" in process.stdout.readline().decode()
+        assert "root on h1  192.0.2.1  stack.create  1e1 shop  Default  201" in process.stdout.readline().decode()
 
 
 def test_following_goes_on_with_what_is_new(log: Served, typed: Typed) -> None:

@@ -95,7 +95,7 @@ async def test_each_way_of_calling_is_told_with_its_name() -> None:
     assert [(entry.who, entry.auth_type, entry.account_id) for entry in said] == [
         ("alice", "TokenAuth", 7),
         ("alice (key ci)", "BasicAuth", 7),
-        ("key deploy", "BasicAuth", 5),
+        ("key deploy (made by root)", "BasicAuth", 5),
         ("root on h1", "AdminAuth", 1),
     ]
     assert {entry.client for entry in said} == {"192.0.2.9"}
