@@ -49,6 +49,8 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """Names in `depends_on` that this upgrade does not wait for."""
     keeps_primary: bool = False
     """Whether to replace only `sidekicks` and the containers that use their volumes or network."""
+    if_launch_number: int | None = None
+    """The version from which the request was made; it is refused if the service's launch configs differ from that."""
 
 
 class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

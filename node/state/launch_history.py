@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from node.model import ImageBuild, LaunchConfig, LaunchVersion, Service, Sidekick
+from node.model import ImageBuild, LaunchConfig, LaunchVersion, RefusedError, Service, Sidekick
 from node.state.units import launches_of
 
 MAX_VERSIONS = 10
@@ -96,6 +96,14 @@ def earlier_launches(row: Service) -> Iterator[LaunchConfig]:
 def version_numbered(row: Service, number: int) -> LaunchVersion | None:
     """Return the service's version with this number, or None if it is neither current nor in the history."""
     return next((each for each in versions_of(row) if each.number == number), None)
+
+
+def check_unchanged_since(row: Service, number: int) -> None:
+    """Raise RefusedError unless the service's launch configs are those of version `number`.  Builds may differ."""
+    read = version_numbered(row, number)
+    if read is None or (read.launch, read.sidekicks) != (row.launch, row.sidekicks):
+        message = f"service {row.name} has changed since version {number}: look at it again, then repeat your change"
+        raise RefusedError("PreconditionFailed", message)
 
 
 def _newest(versions: Sequence[LaunchVersion]) -> tuple[LaunchVersion, ...]:

@@ -82,6 +82,11 @@ _SERVICES = (
             CREATE | NULLABLE,
             description="the number of a `launchVersion` whose image digests to use instead of the newest",
         ),
+        ifLaunchVersion=define(
+            "int",
+            CREATE | NULLABLE,
+            description="the `launchVersion` that the client has read; 412 if the launch configs have changed since",
+        ),
         launchConfig=define("launchConfig", CREATE | NULLABLE),
         monitorMillis=define("int", CREATE | NULLABLE, min=0, description=_MONITOR),
         startTogether=define(

@@ -126,6 +126,7 @@ def upgrade_command(call: Call, row: Service, data: Input) -> UpgradeService | U
         monitor_ms=strategy.get("monitorMillis") or 0,
         abandon_data=tuple(strategy.get("abandonData") or ()),
         skip_dependencies=tuple(strategy.get("skipDependencies") or ()),
+        if_launch_number=strategy.get("ifLaunchVersion"),
     )
 
 

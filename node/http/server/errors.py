@@ -34,6 +34,7 @@ STATUS_OF_CODE = {
     **{code: status for status, code in HTTP_CODES.items()},
     "NotFound": 404,
     "InvalidBodyContent": 400,
+    "PreconditionFailed": 412,
     "ServerAddressUsed": 400,
     "UnsupportedVersion": 404,
     "ServiceUnavailable": 503,

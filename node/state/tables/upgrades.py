@@ -50,7 +50,7 @@ from node.model.casing import lowercase
 from node.state.builds import is_current_version, needed_builds
 from node.state.handlers import HANDLERS, handles
 from node.state.jobs import has_ended
-from node.state.launch_history import earlier_launches, version_numbered, with_launch
+from node.state.launch_history import check_unchanged_since, earlier_launches, version_numbered, with_launch
 from node.state.resources.domain_claims import is_leaving
 from node.state.resources.service_ports import keep_public_ports
 from node.state.resources.slot_volumes import anonymous_paths
@@ -128,6 +128,8 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
 
 
 def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
+    if command.if_launch_number is not None:
+        check_unchanged_since(row, command.if_launch_number)
     command = _for_kind(row, command)
     sidekicks = _upgraded_sidekicks(row, command.sidekicks)
     upgraded = msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks)

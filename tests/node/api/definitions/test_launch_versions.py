@@ -46,3 +46,18 @@ async def test_upgrade_says_which_containers_are_its_new_ones() -> None:
     new = add_container(replica, 1, host, number=2)
     indexes = [(await client.get(f"/v1/containers/1i{number}")).body["createIndex"] for number in (old, new)]
     assert indexes[0] <= after < indexes[1]
+
+
+async def test_upgrade_from_an_older_version_is_refused_if_it_names_that_version() -> None:
+    replica, client = opened()
+    service = await make_service(client, await make_stack(client))
+
+    async def upgrade(version: int | None, **launch: object) -> int:
+        strategy = {"launchConfig": service["launchConfig"] | launch, "ifLaunchVersion": version}
+        return (await client.post(service["actions"]["upgrade"], {"inServiceStrategy": strategy})).status
+
+    await client.put(service["links"]["self"], {"scale": 3})
+    assert await upgrade(service["launchVersion"], environment={"THEIRS": "1"}) == 202
+    assert [await upgrade(version, tty=True) for version in (service["launchVersion"], 99)] == [412, 412]
+    assert replica.state.services[1].launch.environment == {"THEIRS": "1"}
+    assert await upgrade(None, tty=True) == 202
