@@ -7,7 +7,7 @@ An event can stay *open* while what it describes is in progress, and is later cl
 """
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 import msgspec
 
@@ -257,15 +257,24 @@ def _share_of(event: HistoryEvent) -> tuple[bool, bool]:
 def prune_histories(txn: Txn, limit: int = MAX_HISTORIES) -> None:
     """Delete the histories of removed objects beyond their limits, then further histories until `limit` remain.
 
-    Histories of removed objects go first, then those whose last event is oldest.
+    Histories of removed objects go first, then those whose last event is oldest. That of a removed host has the host's
+    name, so it does not expire while other histories mention the host.
     """
     rows = sorted(txn.table(History).values(), key=_last)
     removed = [row for row in rows if row.removed is not None]
     old = {row.id for row in removed if txn.at - (row.removed or 0) > REMOVED_RETENTION_MS}
     old |= {row.id for row in removed[:-MAX_REMOVED]}
+    if any(row.kind == "host" and row.id in old for row in removed):
+        old -= _mentioned_hosts(row for row in rows if row.id not in old)
     left = [row.id for row in (*removed, *(row for row in rows if row.removed is None)) if row.id not in old]
     for row_id in (*sorted(old), *left[: max(0, len(left) - limit)]):
         txn.drop_uncounted(History, row_id)
+
+
+def _mentioned_hosts(rows: Iterable[History]) -> set[int]:
+    """Return the ids of the histories of the hosts on which the events of `rows` happened."""
+    hosts = {host_id for row in rows for event in row.events for host_id in event.hosts}
+    return {history_id("host", host_id) for host_id in hosts}
 
 
 def _last(row: History) -> int:

@@ -101,8 +101,8 @@ def describe(row: HistoryEventRow, state: State) -> str:
 
 
 def _host_name(state: State, host_id: int) -> str:
-    known = state.histories.get(history_id("host", host_id))
-    return format_id("host", host_id) or "" if known is None else known.name
+    known = state.hosts.get(host_id) or state.histories.get(history_id("host", host_id))
+    return f"the removed host {format_id('host', host_id)}" if known is None else known.name
 
 
 def events_of(state: State, of: str | None) -> Iterator[HistoryEventRow | None]:

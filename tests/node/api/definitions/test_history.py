@@ -2,7 +2,15 @@
 
 import pytest
 
-from node.commands import AddContainer, MarkHostDown, Placement, PurgeRows, SetContainerDesired, SetServiceState
+from node.commands import (
+    AddContainer,
+    MarkHostDown,
+    Placement,
+    PurgeRows,
+    RemoveHost,
+    SetContainerDesired,
+    SetServiceState,
+)
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import admit
 from tests.node.api.client import Client
@@ -93,3 +101,12 @@ async def test_other_environments_do_not_see_it() -> None:
     _, client = await moved()
     other = await client.make("/v1/projects", {"name": "other"})
     assert (await client.get(f"/v1/projects/{other['id']}/historyevents?of=1s1")).data == []
+
+
+async def test_removed_host_keeps_its_name_while_a_history_mentions_it() -> None:
+    replica, client = await moved()
+    replica.apply(RemoveHost(id=1, lose_data=True))
+    replica.now += 20 * DAY
+    replica.apply(PurgeRows(rows=(("containers", 1), ("hosts", 1))))
+    assert 1 not in replica.state.hosts
+    assert STORY[2] in await told(client, "of=1s1")
