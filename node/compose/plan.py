@@ -16,6 +16,7 @@ import msgspec
 
 from node.compose.diff import Difference, compare, merge_for_upgrade
 from node.compose.hosts import PlanHost, find_reserved_port, pick_free_port, published_ports
+from node.compose.kept_domains import describe_kept_domains
 from node.compose.project import HASH, ComposeService, Project
 from node.lists import abbreviate
 from node.model import STEADY_MS, LaunchConfig, PortBinding, ServiceConfig
@@ -440,7 +441,8 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
     elif planned.wanted is not None:
         declared = planned.wanted
         _plan_changes(planned, running, _keep_unspecified(declared, running.service.config, project), options)
-        planned.note = "; ".join(filter(None, (planned.note, _note_on_domains(declared, planned.wanted))))
+        kept = describe_kept_domains(planned.wanted.config.domains if declared.keeps_domains else ())
+        planned.note = "; ".join(filter(None, (planned.note, kept)))
     if options.is_release and planned.wanted is not None:
         planned.wanted = _with_release_strategy(planned.wanted, running, options)
         planned.remarks += _differences_from_compose(planned, planned.wanted.config, running)
@@ -479,11 +481,6 @@ def _keep_unspecified(wanted: ComposeService, old: ServiceConfig, project: Proje
         kept = tuple(domain for domain in old.domains if route_of(domain) not in given)
         config = msgspec.structs.replace(config, domains=kept)
     return replace(wanted, config=msgspec.structs.replace(config, has_vip=old.has_vip) if wanted.keeps_vip else config)
-
-
-def _note_on_domains(declared: ComposeService, planned: ComposeService) -> str:
-    names = ", ".join(each.name + each.path for each in planned.config.domains if declared.keeps_domains)
-    return names and f"it keeps {names}, which the files do not name: `x-corral: {{domains: []}}` removes its domains"
 
 
 def _plan_changes(planned: PlanEntry, running: RunningService, wanted: ComposeService, options: PlanOptions) -> None:

@@ -45,6 +45,7 @@ from node.commands import (
     UpdateStack,
     UpgradeMove,
 )
+from node.compose.kept_domains import without_removed_domains
 from node.http.server.errors import ApiError
 from node.model import Service, ServiceState, Stack
 from node.model.standbys import MAX_STANDBY_SECONDS, MIN_STANDBY_SECONDS
@@ -85,7 +86,7 @@ def _values(call: Call, row: Stack) -> Values:
         "release": release_summary(row.releases[-1]) if row.releases else None,
         "standbyHostId": format_id("host", (standby and standby.wanted_host_id) or None),
         "standbySeconds": standby_seconds(call.state, row),
-        "warnings": list(row.warnings),
+        "warnings": list(without_removed_domains(row.warnings, services)),
     }
 
 

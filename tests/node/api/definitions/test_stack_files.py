@@ -268,3 +268,15 @@ async def test_stack_that_shares_the_hosts_network_is_kept_on_one_host_through_u
     await client.post(f"{STACKS}/{stack['id']}?action=upgrade", {"environment": {"TAG": "2"}})
     found = {row.launch.image: row.launch.labels["corral.on"] for row in services(replica).values()}
     assert found == {"web:2": "h1", "db:2": "h1"}
+
+
+async def test_warning_about_kept_domains_goes_with_them() -> None:
+    replica, client, stack = await shop()
+    web, url = f"/v1/services/1s{services(replica)['web'].id}", stack["links"]["self"]
+    await client.put(web, {"domains": ["a.example.com:80", "b.example.com:80"]})
+    await client.post(f"{url}?action=upgrade", {"dockerCompose": SHOP, "rancherCompose": "web: {scale: 2}"})
+    assert "web: it keeps a.example.com, b.example.com, which" in (await client.get(url)).body["warnings"][-1]
+    await client.put(web, {"domains": ["b.example.com:80"]})
+    assert "web: it keeps b.example.com, which" in (await client.get(url)).body["warnings"][-1]
+    await client.put(web, {"domains": []})
+    assert (await client.get(url)).body["warnings"] == stack["warnings"]
