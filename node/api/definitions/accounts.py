@@ -217,7 +217,7 @@ def _change_secret(call: Call, row: Password, data: Input) -> Any:
 
     async def command(access: Access) -> AnyCommand:
         if not is_others and not await access.is_right(row, data["oldSecret"], call.client):
-            raise ApiError("InvalidFormat", "oldSecret is not the password", field="oldSecret", status=400)
+            raise ApiError("InvalidFormat", "oldSecret is wrong", field="oldSecret", status=400)
         hashed = await access.hash(row.login, data["newSecret"], "newSecret")
         if not is_others:
             await access.use_code(row.account_id, data.get("secondFactor") or "")

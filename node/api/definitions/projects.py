@@ -55,7 +55,7 @@ from node.commands import (
     UpdateEnvironment,
 )
 from node.http.server.errors import ApiError
-from node.model import DEFAULT_ENVIRONMENT_ID, Container, Environment, Host, Table
+from node.model import CLUSTER_WIDE, DEFAULT_ENVIRONMENT_ID, Container, Environment, Host, Table
 from node.runtime.checkpoints import filter_rows
 from node.state.confinement import allows_host_privileges
 from node.state.resources.volume_aliases import aliases_in
@@ -146,6 +146,9 @@ def _values(call: Call, row: Environment) -> Values:
     values["accountId"] = None
     values["apiDomain"] = row.api_domain or None
     values[_PRIVILEGES] = allows_host_privileges(call.state, row)
+    values["hasClusterReceiver"] = any(
+        each.scope == CLUSTER_WIDE and each.state == "active" for each in call.state.alert_receivers.values()
+    )
     values["volumeAliases"] = call.index.found(_volume_aliases).get(row.id)
     return values | orchestration_values(row) | release_values(call.state, row)
 
@@ -245,6 +248,11 @@ _FIELDS = {
         CREATE | UPDATE,
         description="whether owners, members and keys of the environment may become root on its hosts, and so"
         " administer the whole cluster unless all of them are workers; only administrators change this",
+    ),
+    "hasClusterReceiver": define(
+        "boolean",
+        is_filter=False,
+        description="whether a cluster-wide alert receiver, which only administrators see, is told of its problems",
     ),
     "volumeAliases": define(
         "map[string]", NULLABLE, description="the `alias` of each renamed volume, by its name in Docker"

@@ -185,11 +185,14 @@ export interface AuditLog extends Resource {
   readonly hostId: string | null;
   readonly kind: string | null;
   readonly previousObject: string;
+  readonly projectName: string | null;
   readonly requestObject: string;
   readonly resourceId: number | null;
+  readonly resourceName: string | null;
   readonly resourceType: string | null;
   readonly responseCode: string;
   readonly responseObject: string;
+  readonly serviceNames: readonly string[];
 }
 
 export interface AzureConfig extends Resource {
@@ -1206,6 +1209,7 @@ export interface InServiceUpgradeStrategy extends Resource {
   readonly abandonData: readonly string[] | null;
   readonly batchSize: number | null;
   readonly digestsOfVersion: number | null;
+  readonly ifLaunchVersion: number | null;
   readonly intervalMillis: number | null;
   readonly launchConfig: LaunchConfig | null;
   readonly monitorMillis: number | null;
@@ -1851,6 +1855,7 @@ export interface Project extends Resource {
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
+  readonly hasClusterReceiver: boolean;
   readonly kind: string | null;
   readonly kubernetes: boolean;
   readonly kubernetesImagePrefix: string | null;

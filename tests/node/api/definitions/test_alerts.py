@@ -57,3 +57,12 @@ async def test_owner_sees_nothing_of_the_cluster_and_needs_a_host(world: World) 
     mine = await owner.make("/v1/projects", {"name": "empty"})
     answer = await owner.post(f"/v1/projects/{mine['id']}/alertreceivers", {"name": "a", "url": "http://192.0.2.1"})
     assert "has no host" in answer.body["detail"]
+
+
+async def test_members_learn_whether_the_cluster_has_a_receiver(world: World) -> None:
+    owner = next(each for each in world.callers if each.name == "owner").client
+    assert not (await owner.get(f"/v1/projects/{OWN}")).body["hasClusterReceiver"]
+    made = await world.root.make("/v1/alertreceivers", {"name": "all", "url": "https://hooks.example/x"})
+    assert (await owner.get(f"/v1/projects/{OWN}")).body["hasClusterReceiver"]
+    await world.root.delete(made["links"]["self"])
+    assert not (await owner.get(f"/v1/projects/{OWN}")).body["hasClusterReceiver"]
