@@ -73,7 +73,8 @@ def log_in(page: Page, login: str = LOGIN) -> None:
 
 
 def expect_no_changes_offered(page: Page) -> None:
-    # Until the page has read the rights it offers nothing at all, and has all entries under "Admin".
+    # Until the page has read the rights it offers nothing at all.
+    expect(page.get_by_role("navigation", name="Main menu")).to_have_attribute("aria-busy", "false")
     expect(page.get_by_role("link", name="Admin")).to_have_attribute("href", "/settings/env")
     for role in ("button", "link"):
         expect(page.get_by_role(role, name=re.compile("^Add"))).to_have_count(0)
@@ -174,10 +175,13 @@ def test_accounts_are_added_and_locked(page: Page, admin: Admin) -> None:
     form.get_by_role("button", name="Create").click()
     bob = page.get_by_role("row", name="bob")
     expect(bob.get_by_text("active", exact=True)).to_be_visible()
-    for action, state in (("Deactivate", "inactive"), ("Activate", "active")):
-        page.get_by_role("button", name="More: bob").click()
-        page.get_by_role("menuitem", name=action, exact=True).click()
-        expect(bob.get_by_text(state, exact=True)).to_be_visible()
+    page.get_by_role("button", name="More: bob").click()
+    page.get_by_role("menuitem", name="Deactivate").click()
+    expect(bob.get_by_text("inactive", exact=True)).to_be_visible()
+    page.get_by_role("button", name="More: bob").click()
+    page.get_by_role("menuitem", name="Activate").click()
+    form.get_by_role("button", name="Activate").click()
+    expect(bob.get_by_text("active", exact=True)).to_be_visible()
 
 
 @pytest.mark.tier(2)

@@ -18,6 +18,7 @@ import { Problem } from "./parts/action.tsx";
 import { Frame } from "./parts/frame.tsx";
 import { Login } from "./parts/login.tsx";
 import { RemedyWindow } from "./parts/remedy-window.tsx";
+import { FailedLogout, logoutFailure } from "./parts/logout.tsx";
 import { go, matchPath, type PageProps, type Params, place, shownPath } from "./router.ts";
 import { FIRST_PAGES, routes } from "./routes.ts";
 import { common } from "./words/common.ts";
@@ -114,6 +115,7 @@ function Refused() {
 }
 
 function App() {
+  if (logoutFailure.value) return <FailedLogout />;
   const current = shown.value;
   const Page = current?.params["projectId"] && store.value?.isRefused.value ? Refused : current?.page;
   return (

@@ -16,6 +16,7 @@ import "./parts/file-field.tsx";
 import "./parts/first-login.tsx";
 import "./parts/form.tsx";
 import "./parts/host-load.ts";
+import "./parts/host-link.tsx";
 import "./parts/inputs.tsx";
 import "./parts/loaded.ts";
 import "./parts/login.tsx";

@@ -16,6 +16,8 @@ export class ApiError extends Error {
   /** The names that the list `field` lacks for the request to be accepted. */
   missing: readonly string[] = [];
   remedies: readonly Remedy[] = [];
+  /** The answers, as `VARIABLE=REFERENCE`, that fit the data which an earlier stack has left. */
+  keptAnswers: readonly string[] = [];
 
   constructor(
     status: number,
@@ -35,13 +37,28 @@ export class ApiError extends Error {
 /** Whether the API wants a login now.  Requests wait for it and then go on, so that no form is lost. */
 export const isSignedOut = signal(false);
 let waiting: (() => void)[] = [];
+/** Counts this page's logins: a refusal of a request from before the last one says nothing of the present session. */
+let logins = 0;
+let isReplacingSession = false;
 
 /** Repeat what was refused for want of a login. */
 export function continueSignedIn(): void {
+  logins++;
   isSignedOut.value = false;
   const waited = waiting;
   waiting = [];
   for (const go of waited) go();
+}
+
+/** Run `replace`, which ends the session and logs in again.  What is refused between both waits, and asks for no login. */
+export async function replaceSession(replace: () => Promise<void>): Promise<void> {
+  isReplacingSession = true;
+  try {
+    await replace();
+  } finally {
+    isReplacingSession = false;
+    if (waiting.length > 0) isSignedOut.value = true;
+  }
 }
 
 export interface Answer<T> {
@@ -78,13 +95,15 @@ export async function request<T>(
 /** Return the answer to a request before its body is read.  Throws ApiError. */
 export async function accepted(method: Method, path: string, body: unknown, extras: Extras = {}): Promise<Response> {
   for (;;) {
+    const login = logins;
     const response = await send(method, localPath(path), body, extras);
     const half = response.headers.get(SESSION_HEADER);
     if (half) keepSession(half);
     if (response.ok) return response;
     if (response.status !== 401 || extras.isLogin)
       throw marked(errorOf(response, await contentOf(response)), method, path);
-    isSignedOut.value = true;
+    if (login !== logins) continue;
+    if (!isReplacingSession) isSignedOut.value = true;
     await new Promise<void>((resolve) => waiting.push(resolve));
   }
 }
@@ -158,6 +177,7 @@ function errorOf(response: Response, content: unknown): ApiError {
     fieldName?: string;
     missing?: string[];
     remedies?: Remedy[];
+    keptAnswers?: string[];
   };
   const wait = Number(response.headers.get("Retry-After")) || null;
   // Without a detail, the message is the code again: `NotFound` is to be read as words.
@@ -171,5 +191,6 @@ function errorOf(response: Response, content: unknown): ApiError {
   const error = new ApiError(response.status, code ?? `HTTP${response.status}`, detail, said.fieldName ?? null, wait);
   error.missing = said.missing ?? [];
   error.remedies = said.remedies ?? [];
+  error.keptAnswers = said.keptAnswers ?? [];
   return error;
 }

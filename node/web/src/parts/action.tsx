@@ -6,6 +6,7 @@ import { ApiError } from "../api/client.ts";
 import { isReadOnly } from "../context.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
+import { isShownAtField } from "./field-errors.ts";
 import { Message } from "./message.tsx";
 import { Remedies } from "./remedy.tsx";
 
@@ -22,7 +23,7 @@ export const actionWords = speak(
 
 /** Say what went wrong, and what to do. */
 export function Problem({ error }: { error: Error | null }) {
-  if (error === null) return null;
+  if (error === null || isShownAtField(error)) return null;
   const api = error instanceof ApiError ? error : null;
   return (
     <div class="problem" role="alert">

@@ -11,6 +11,7 @@ import { language, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { Bulk } from "./bulk.tsx";
 import { Ask } from "./dialog.tsx";
+import { hostName } from "./host-name.ts";
 import { Menu, type MenuItem } from "./menu.tsx";
 import { Power } from "./power.tsx";
 import { State, wordOf } from "./state.tsx";
@@ -68,11 +69,6 @@ export function ownerOf(container: Pick<Container, "serviceId" | "environmentId"
   const stack = store.value?.row("environments", container.environmentId);
   return container.serviceId ? `${stack?.name ?? "…"}/${service?.name ?? "…"}` : null;
 }
-
-export const hostName = (id: string | null): string => {
-  const host = store.value?.row("hosts", id);
-  return host?.name ?? host?.hostname ?? id ?? "";
-};
 
 const Clip = ({ text, keepsEnd = false }: { text: string; keepsEnd?: boolean }) =>
   text ? (

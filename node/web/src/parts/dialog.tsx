@@ -8,6 +8,7 @@ import { isPageHeld } from "../router.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { actionWords, Problem, useAction } from "./action.tsx";
+import { FormError } from "./field-errors.ts";
 import { Icon } from "./icon.tsx";
 import { plainMessage } from "./message.tsx";
 
@@ -126,7 +127,7 @@ export function Ask({
   return (
     <Dialog title={title} onClose={onClose} isWide={isWide}>
       <form class="stack" onSubmit={(event) => void submit(event)}>
-        {typeof children === "function" ? children(error) : children}
+        <FormError value={error}>{typeof children === "function" ? children(error) : children}</FormError>
         {name !== undefined && (
           <label class="field">
             <span>{words.typeName(name)}</span>

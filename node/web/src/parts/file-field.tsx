@@ -5,6 +5,7 @@ import { speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { ChooseFile } from "./choose-file.tsx";
 import type { Editor, Fault } from "./editor.ts";
+import { useShownAtField } from "./field-errors.ts";
 import { Field } from "./form.tsx";
 import { plainMessage } from "./message.tsx";
 
@@ -62,6 +63,7 @@ export function FileField({ label, name, rows, hint, error, found = null, value,
   const wrong = [error, found].find((each) => isAbout(name, each));
   const fault = wrong ? faultOf(wrong) : null;
   const description = fault ? words.at(fault.line, fault.message) : plainMessage(wrong?.message ?? hint);
+  useShownAtField(editor && fault && wrong === error ? error : null);
   // At once: a later effect would undo the keys that have come meanwhile.
   useLayoutEffect(() => editor?.setText(value), [editor, value]);
   // At once, too: the editor is in the page already, and has no accessible name until then.

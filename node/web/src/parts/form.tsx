@@ -1,15 +1,16 @@
 /** Inputs with their labels, hints and errors. */
 import { Check, Copy } from "lucide";
 import type { ComponentChildren } from "preact";
-import { useId, useState } from "preact/hooks";
+import { useContext, useId, useState } from "preact/hooks";
 import { ApiError } from "../api/client.ts";
 import { common } from "../words/common.ts";
+import { FormError, useShownAtField, withLabel } from "./field-errors.ts";
 import { Icon } from "./icon.tsx";
 import { Message } from "./message.tsx";
 
 export interface FieldProps {
   readonly label: string;
-  /** The field's name in the API: an error that names it is shown here. */
+  /** The field's name in the API: an error that names it is shown here, and nowhere else. */
   readonly name?: string;
   readonly error?: Error | null;
   readonly hint?: ComponentChildren;
@@ -28,11 +29,14 @@ interface Attributes {
 }
 
 /** One labelled input; `children` gets the attributes that connect it with its label and its error. */
-export function Field({ label, name, error = null, hint, isFlag = false, isGroup = false, children }: FieldProps) {
+export function Field({ label, name, error: given, hint, isFlag = false, isGroup = false, children }: FieldProps) {
   const id = useId();
+  const ofForm = useContext(FormError);
+  const error = given === undefined ? ofForm : given;
   const isWrong = name !== undefined && error instanceof ApiError && error.field === name;
   const isDescribed = isWrong || hint !== undefined;
-  const said = isWrong ? error.message : hint;
+  const said = isWrong ? withLabel(error.message, name, label) : hint;
+  useShownAtField(isWrong ? error : null);
   const title = isGroup ? <span id={`${id}-label`}>{label}</span> : <label for={id}>{label}</label>;
   return (
     <div class={`field ${isFlag ? "is-flag" : ""} ${isWrong ? "is-wrong" : ""}`}>
@@ -45,7 +49,7 @@ export function Field({ label, name, error = null, hint, isFlag = false, isGroup
       })}
       {isFlag && title}
       {isDescribed && (
-        <small id={`${id}-hint`} class={isWrong ? "bad" : "soft"}>
+        <small id={`${id}-hint`} class={isWrong ? "bad" : "soft"} {...(isWrong && { role: "alert" as const })}>
           {typeof said === "string" ? <Message text={said} /> : said}
         </small>
       )}

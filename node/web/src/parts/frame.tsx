@@ -2,17 +2,17 @@
 import { Menu as Bars, ChevronDown, CircleHelp, Languages, Search } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { remove } from "../api/client.ts";
-import { dropSession } from "../api/session.ts";
-import { forgetAll, homeOf, inEnvironment, me, orchestration, projects, schemas, store } from "../context.ts";
+import { homeOf, inEnvironment, me, projectId, projects, schemas, store } from "../context.ts";
 import { go, place } from "../router.ts";
-import { labelOf, type MenuEntry, type Section, sections } from "../routes.ts";
+import { labelOf, type MenuEntry, type Section } from "../routes.ts";
 import { language, setLanguage, speak } from "../words/index.ts";
 import { Icon } from "./icon.tsx";
+import { logOut } from "./logout.tsx";
 import { Menu } from "./menu.tsx";
 import { openPalette, Palette } from "./palette.tsx";
 import { ChangePassword } from "./password.tsx";
 import { ProblemStrip } from "./problem-strip.tsx";
+import { addressOf, offeredSections } from "./sections.ts";
 import { OpenWarning, Standing } from "./standing.tsx";
 import { setTheme, theme } from "./theme.ts";
 
@@ -53,15 +53,10 @@ const words = speak(
   },
 );
 
-const addressOf = (entry: MenuEntry): string => (entry.path.startsWith("/") ? entry.path : inEnvironment(entry.path));
-const isVisible = (entry: MenuEntry): boolean => !entry.type || !schemas.value || schemas.value.has(entry.type);
 const isOpen = (entry: MenuEntry): boolean => `${place.value.path}/`.startsWith(`${addressOf(entry)}/`);
 
 export function Frame({ children }: { children: ComponentChildren }) {
-  const shown = sections
-    .filter((section) => !section.isOrchestrator || section.label === orchestration.value)
-    .map((section) => ({ ...section, entries: section.entries.filter(isVisible) }))
-    .filter((section) => section.entries.length > 0);
+  const shown = offeredSections();
   const open =
     shown.find((section) => section.entries.some(isOpen)) ??
     shown.find(({ folder }) => folder && place.value.path.startsWith(inEnvironment(`${folder}/`)));
@@ -85,13 +80,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
           <Environments />
           <Sections shown={shown} open={open} />
           <div class="push">
-            <button type="button" class="bar-button" title="Ctrl K" aria-label={words.find} onClick={openPalette}>
-              <Icon of={Search} />
-              <span class="bar-word">{words.find}</span>
-            </button>
-            <a class="bar-button" href={inEnvironment("help")} aria-label={words.help} title={words.help}>
-              <Icon of={CircleHelp} />
-            </a>
+            {projectId.value && <FindAndHelp />}
             <Account />
             <View />
           </div>
@@ -113,6 +102,20 @@ export function Frame({ children }: { children: ComponentChildren }) {
         {children}
       </main>
       <Palette />
+    </>
+  );
+}
+
+function FindAndHelp() {
+  return (
+    <>
+      <button type="button" class="bar-button" title="Ctrl K" aria-label={words.find} onClick={openPalette}>
+        <Icon of={Search} />
+        <span class="bar-word">{words.find}</span>
+      </button>
+      <a class="bar-button" href={inEnvironment("help")} aria-label={words.help} title={words.help}>
+        <Icon of={CircleHelp} />
+      </a>
     </>
   );
 }
@@ -140,7 +143,11 @@ function Sections({ shown, open }: { shown: readonly Section[]; open: Section | 
       >
         <Icon of={Bars} />
       </button>
-      <nav class={`bar-main ${isUnfolded ? "is-unfolded" : ""}`} aria-label={words.main}>
+      <nav
+        class={`bar-main ${isUnfolded ? "is-unfolded" : ""}`}
+        aria-label={words.main}
+        aria-busy={!!projectId.value && !schemas.value}
+      >
         {shown.map((section) => {
           const first = section.entries[0];
           return (
@@ -188,19 +195,11 @@ function Account() {
   const [isChanging, setChanging] = useState(false);
   const known = me.value;
   if (!known?.accountId) return null;
-  const logOut = async () => {
-    await remove("/v1/token").catch(() => {});
-    dropSession();
-    forgetAll();
-  };
   const ofLocal = [
     { label: words.changePassword, act: () => setChanging(true) },
     { label: words.secondFactor, isLocal: true, act: () => go("/account/second-factor") },
   ];
-  const items = [
-    ...(known.identities?.[1] ? [] : ofLocal),
-    { label: words.logOut, isLocal: true, act: () => void logOut() },
-  ];
+  const items = [...(known.identities?.[1] ? [] : ofLocal), { label: words.logOut, isLocal: true, act: logOut }];
   return (
     <>
       <Menu label={`${words.account}: ${known.user}`} items={items} class="bar-button">

@@ -66,9 +66,11 @@ export function Login() {
   }, [hasNoLogin]);
   const element = useRef<HTMLDialogElement>(null);
   // Above other dialogs, whose forms wait for the login.
-  useEffect(() => element.current?.showModal(), []);
+  const show = () => element.current?.showModal();
+  useEffect(show, []);
+  // Browsers close it at the second Esc, whatever the page says.
   return (
-    <dialog ref={element} class="login" onCancel={(event) => event.preventDefault()}>
+    <dialog ref={element} class="login" onCancel={(event) => event.preventDefault()} onClose={show}>
       <div class="card stack">
         <h1 class="line">
           <Mark /> Corral

@@ -3,11 +3,12 @@ import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { inEnvironment, store } from "../context.ts";
 import { go } from "../router.ts";
-import { labelOf, sections } from "../routes.ts";
+import { labelOf } from "../routes.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { Dialog } from "./dialog.tsx";
 import { type Find, search } from "./search.ts";
+import { addressOf, offeredSections } from "./sections.ts";
 
 const words = speak(
   {
@@ -60,7 +61,7 @@ addEventListener("keydown", (event) => {
   const [target] = event.composedPath() as Element[];
   const isTyping = target?.closest("input, textarea, select, [contenteditable], .xterm, dialog");
   if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
-  const path = isGoing ? GO_TO[event.key] : undefined;
+  const path = isGoing && store.value ? GO_TO[event.key] : undefined;
   isGoing = event.key === "g";
   if (path) go(inEnvironment(path));
   else if (event.key === "?") open.value = "help";
@@ -75,12 +76,12 @@ function everything(): Find[] {
   const known = store.value;
   if (!known) return [];
   const stacks = new Map(known.rows("environments").map((stack) => [stack.id, stack.name ?? ""]));
-  const pages = sections.flatMap((section) =>
+  const pages = offeredSections().flatMap((section) =>
     section.entries.map((entry) => ({
       kind: words.page,
       name: labelOf(entry),
       words: "",
-      href: entry.path.startsWith("/") ? entry.path : inEnvironment(entry.path),
+      href: addressOf(entry),
     })),
   );
   return [

@@ -1,6 +1,6 @@
 /** Choose passwords, and change the own one.  That ends all sessions of the account, so that this page has to log in again. */
 import { useState } from "preact/hooks";
-import { ApiError, get, isSignedOut, post } from "../api/client.ts";
+import { ApiError, get, isSignedOut, replaceSession, request } from "../api/client.ts";
 import type { Password, SecondFactor } from "../api/types.ts";
 import { me, signIn } from "../context.ts";
 import { common } from "../words/common.ts";
@@ -76,14 +76,14 @@ export function ChangePassword({ accountId, onClose }: { accountId: string; onCl
   const hasFactor = useLoaded<SecondFactor>(`/v1/secondfactors/${accountId}`).value?.enabled;
   const change = async () => {
     const { data } = await get<{ data: Password[] }>(`/v1/passwords?accountId=${accountId}`);
-    await post(data[0]?.actions["changesecret"] ?? "", {
-      oldSecret: now,
-      newSecret: next,
-      ...(hasFactor && { secondFactor: code }),
+    const body = { oldSecret: now, newSecret: next, ...(hasFactor && { secondFactor: code }) };
+    await replaceSession(async () => {
+      // Not to wait for a login in here, where none is asked for.
+      await request("POST", data[0]?.actions["changesecret"] ?? "", body, true);
+      // A code works only once: the login has to ask for the next one.
+      if (hasFactor) isSignedOut.value = true;
+      else await signIn(me.value?.user ?? "", next ?? "");
     });
-    // A code works only once: the login has to ask for the next one.
-    if (hasFactor) isSignedOut.value = true;
-    else await signIn(me.value?.user ?? "", next ?? "");
   };
   return (
     <Ask title={words.title} verb={common.save} onClose={onClose} act={change} why={next === null ? "" : null}>

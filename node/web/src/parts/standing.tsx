@@ -1,5 +1,6 @@
 /** A line above the page while it is out of date, with the reason and since when. */
 import { useEffect, useState } from "preact/hooks";
+import { isSignedOut } from "../api/client.ts";
 import type { Host } from "../api/types.ts";
 import { me, store } from "../context.ts";
 import { inTab } from "../memory.ts";
@@ -45,7 +46,8 @@ export function Standing() {
     const timer = setTimeout(() => setLong(true), standing?.lostSince ? PATIENCE.lost : PATIENCE.stale);
     return () => clearTimeout(timer);
   }, [since === null]);
-  if (!standing || since === null || !isLong || store.value?.isRefused.value) return null;
+  // A host that refuses the connection does answer.
+  if (!standing || since === null || !isLong || store.value?.isRefused.value || isSignedOut.value) return null;
   const isLost = standing.lostSince !== null;
   return (
     <div class="standing" role="status">

@@ -17,6 +17,7 @@ import { State } from "../../parts/state.tsx";
 import type { Column } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
+import { AccountKeys, accountKeyWords } from "./account-keys.tsx";
 
 const words = speak(
   {
@@ -100,7 +101,8 @@ function people(): readonly Person[] {
 const readAgain = () => Promise.all([store.value?.refresh("accounts"), store.value?.refresh("passwords")]);
 
 type Question =
-  { readonly verb: "add" } | { readonly verb: "edit" | "password" | "reset" | "delete"; readonly person: Person };
+  | { readonly verb: "add" }
+  | { readonly verb: "edit" | "keys" | "password" | "reset" | "delete"; readonly person: Person };
 
 export default function Accounts() {
   const [asked, setAsked] = useState<Question | null>(null);
@@ -121,6 +123,9 @@ export default function Accounts() {
     >
       {asked?.verb === "add" && <AddAccount onClose={close} />}
       {asked?.verb === "edit" && <EditAccount person={asked.person} onClose={close} />}
+      {asked?.verb === "keys" && (
+        <AccountKeys account={asked.person.account} name={asked.person.name} onActivated={readAgain} onClose={close} />
+      )}
       {asked?.verb === "password" && <SetPassword person={asked.person} onClose={close} />}
       {asked?.verb === "reset" && <ResetFactor person={asked.person} onClose={close} />}
       {asked?.verb === "delete" && <DeleteAccount person={asked.person} onClose={close} />}
@@ -164,6 +169,8 @@ function Tools({ person, onAsk }: { person: Person; onAsk: (question: Question) 
   const mayChange = "update" in account.actions;
   const mayGo = mayChange && !isOwn && account.id !== FIRST;
   const maySet = mayChange && !isExternal(account) && (!password || "changesecret" in password.actions);
+  const [, deactivate] = activation(account, readAgain);
+  const showKeys = () => onAsk({ verb: "keys", person });
   return (
     <RowMenu
       name={person.name}
@@ -171,7 +178,9 @@ function Tools({ person, onAsk }: { person: Person; onAsk: (question: Question) 
         mayChange && { label: `${common.edit}…`, act: () => onAsk({ verb: "edit", person }) },
         maySet && { label: words.setPassword, act: () => onAsk({ verb: "password", person }) },
         mayChange && !isOwn && !!password && { label: words.reset, act: () => onAsk({ verb: "reset", person }) },
-        ...(isOwn ? [] : activation(account, readAgain)),
+        { label: `${accountKeyWords.keys}…`, isLocal: true, act: showKeys },
+        "activate" in account.actions && { label: `${accountKeyWords.activate}…`, act: showKeys },
+        !isOwn && deactivate,
         mayGo && { label: `${common.delete}…`, isBad: true, act: () => onAsk({ verb: "delete", person }) },
       ]}
     />
@@ -279,7 +288,9 @@ function SetPassword({ person, onClose }: { person: Person; onClose: () => void 
     <Ask title={words.setTitle(name)} verb={common.save} onClose={onClose} act={save} why={secret === null ? "" : null}>
       {(error) => (
         <>
-          {!password && <TextField label={words.login} value={login} onChange={setLogin} isRequired />}
+          {!password && (
+            <TextField label={words.login} name="publicValue" value={login} onChange={setLogin} isRequired />
+          )}
           <NewPassword error={error} onChange={setSecret} />
           {password && <p class="soft">{words.setSays}</p>}
         </>

@@ -20,6 +20,8 @@ const words = speak(
     who: "Who",
     what: "What",
     which: "Resource",
+    where: "Environment",
+    services: "Services",
     from: "From",
     result: "Result",
     details: "Details",
@@ -36,6 +38,8 @@ const words = speak(
     who: "操作者",
     what: "操作",
     which: "对象",
+    where: "环境",
+    services: "服务",
     from: "来源",
     result: "结果",
     details: "详情",
@@ -52,11 +56,12 @@ const FEW = 200;
 /** More than the cluster keeps. */
 const ALL = 5000;
 const FIELDS = "created,createdTS,description,eventType,resourceType,resourceId,clientIp,responseCode";
+const NAMES = "resourceName,serviceNames,projectName";
 
 export default function Audit() {
   const [shown, setShown] = useState<AuditLog | null>(null);
   const isFiltered = queryOf("filter") !== "";
-  const path = `/v1/auditlogs?sort=id&order=desc&limit=${isFiltered ? ALL : FEW}&fields=${FIELDS}`;
+  const path = `/v1/auditlogs?sort=id&order=desc&limit=${isFiltered ? ALL : FEW}&fields=${FIELDS},${NAMES}`;
   const { value, error } = useLoaded<{ data: AuditLog[] }>(path, [clock.value]);
   const rows = value?.data ?? [];
   return (
@@ -69,9 +74,7 @@ export default function Audit() {
       isLoaded={value !== null || error !== null || isFiltered}
       columns={columns(setShown)}
       keyOf={(row) => row.id}
-      textOf={(row) =>
-        `${row.description}\n${row.eventType}\n${whatOf(row)}\n${row.resourceType} ${row.resourceId}\n${row.clientIp}\n${row.responseCode}`
-      }
+      textOf={textOf}
       tools={rows.length === FEW && !isFiltered && <span class="soft">{words.newest(FEW)}</span>}
     >
       {shown && <Details id={shown.id} onClose={() => setShown(null)} />}
@@ -86,11 +89,27 @@ const whatOf = (row: AuditLog): string =>
     .replaceAll(".", " ")
     .replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
 
+function textOf(row: AuditLog): string {
+  const subject = [`${row.resourceType} ${row.resourceId}`, row.resourceName, ...row.serviceNames, row.projectName];
+  return [row.description, row.eventType, whatOf(row), ...subject, row.clientIp, row.responseCode].join("\n");
+}
+
+/** The name that the resource had, and the services that were changed with it. */
+function Subject({ row: { resourceId, resourceName, serviceNames } }: { row: AuditLog }) {
+  const services = serviceNames.map((name) => name.replace(`${resourceName}/`, "")).join(", ");
+  return (
+    <span class="clip audit-subject" title={[resourceName, resourceId, services].filter(Boolean).join(" · ")}>
+      {resourceName ?? resourceId} {services && <span class="soft">({services})</span>}
+    </span>
+  );
+}
+
 const columns = (onShow: (row: AuditLog) => void): readonly Column<AuditLog>[] => [
   { id: "what", head: words.what, class: "main", cell: whatOf },
-  { id: "which", head: words.which, class: "nowrap", cell: (row) => row.resourceId },
+  { id: "which", head: words.which, cell: (row) => <Subject row={row} /> },
+  { id: "where", head: words.where, cell: (row) => row.projectName },
   { id: "who", head: words.who, cell: (row) => row.description },
-  { id: "from", head: words.from, cell: (row) => <code>{row.clientIp}</code> },
+  { id: "from", head: words.from, class: "nowrap", cell: (row) => <code>{row.clientIp}</code> },
   {
     id: "result",
     head: words.result,
@@ -120,6 +139,17 @@ function Details({ id, onClose }: { id: string; onClose: () => void }) {
     <Dialog title={value ? whatOf(value) : common.loading} onClose={onClose} isWide>
       <div class="stack">
         <Problem error={error} />
+        {value?.resourceId && (
+          <p>
+            {value.resourceName} <code>{value.resourceId}</code>
+          </p>
+        )}
+        {value && value.serviceNames.length > 0 && (
+          <section class="field">
+            <h3>{words.services}</h3>
+            <p>{value.serviceNames.join(", ")}</p>
+          </section>
+        )}
         {bodies.map(([title, body]) => (
           <section key={title} class="field">
             <h3>{title}</h3>

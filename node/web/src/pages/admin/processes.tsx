@@ -1,8 +1,8 @@
 /** What the cluster is doing now, and why something has not finished. */
 import { Activity } from "lucide";
-import { nameOf } from "../../api/hosts.ts";
 import type { ProcessInstance } from "../../api/types.ts";
 import { clock, inEnvironment, store } from "../../context.ts";
+import { HostLink } from "../../parts/host-link.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { Message } from "../../parts/message.tsx";
 import { ListPage } from "../../parts/page.tsx";
@@ -39,12 +39,11 @@ function Subject({ row: { resourceType, resourceId } }: { row: ProcessInstance }
   const known = store.value;
   const service = known?.row("services", resourceId);
   const stack = known?.row("environments", service?.environmentId ?? resourceId);
-  const host = known?.row("hosts", resourceId);
   // Ids say the type; the list of containers may be long, and is read only if it is needed.
   const container = resourceId?.startsWith("1i") ? known?.row("containers", resourceId) : undefined;
   if (service) return <a href={servicePath(service)}>{`${stack?.name ?? "…"}/${service.name}`}</a>;
   if (stack) return <a href={inEnvironment(`apps/stacks/${stack.id}`)}>{stack.name}</a>;
-  if (host) return <a href={inEnvironment(`infra/hosts/${host.id}`)}>{nameOf(host)}</a>;
+  if (resourceType === "host") return <HostLink id={`${resourceId}`} />;
   if (container)
     return <a href={inEnvironment(`infra/containers/${container.id}`)}>{container.name || container.id}</a>;
   return <>{`${resourceType} ${resourceId}`}</>;

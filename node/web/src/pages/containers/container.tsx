@@ -12,7 +12,6 @@ import { Usage } from "../../parts/chart.tsx";
 import {
   AskFor,
   containerWords,
-  hostName,
   imageOf,
   menuItems,
   nameOf,
@@ -22,6 +21,7 @@ import {
 } from "../../parts/containers.tsx";
 import { CopyAs, copyAsTitle, quote } from "../../parts/copy-as.tsx";
 import { Facts, Pairs } from "../../parts/facts.tsx";
+import { HostLink } from "../../parts/host-link.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { Logs } from "../../parts/logs.tsx";
 import { Menu } from "../../parts/menu.tsx";
@@ -258,8 +258,6 @@ function Overview({ container }: { container: Container }) {
     </>
   );
 }
-
-const HostLink = ({ id }: { id: string }) => <a href={inEnvironment(`infra/hosts/${id}`)}>{hostName(id)}</a>;
 
 /** Where a container keeps data: folders in it, with the volume or the folder of the host that is there. */
 function Volumes({ container }: { container: Container }) {

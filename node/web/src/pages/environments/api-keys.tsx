@@ -1,7 +1,7 @@
 /** Keys for programs, and the command line that uses them.  A key's secret is shown once. */
 
 import { useRef, useState } from "preact/hooks";
-import { post, remove } from "../../api/client.ts";
+import { post } from "../../api/client.ts";
 import { withSession } from "../../api/session.ts";
 import type { ApiKey, Resource } from "../../api/types.ts";
 import { clientOrigin, clock, listUrl, mayCreate, me, projectId, projects, store } from "../../context.ts";
@@ -11,13 +11,10 @@ import { Copyable, TextField } from "../../parts/form.tsx";
 import { Choice, Flag, Fold } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { Page } from "../../parts/page.tsx";
-import { activation, RowMenu } from "../../parts/row-menu.tsx";
-import { State } from "../../parts/state.tsx";
-import { type Column, Table } from "../../parts/table.tsx";
-import { When } from "../../parts/timeline.tsx";
 import { queryOf } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
+import { DeleteKey, Keys, keyWords } from "./key-table.tsx";
 
 const words = speak(
   {
@@ -29,7 +26,6 @@ const words = speak(
     ownSay: "They may do what you may, in all your environments.",
     add: "Add key",
     addOwn: "Add account key",
-    none: "No keys yet",
     role: "Role",
     roleHint: "The key never has more rights than you, and stops working if you leave the environment.",
     yours: "the same as yours",
@@ -39,11 +35,7 @@ const words = speak(
     expires: "Expires",
     never: "never",
     inDays: (days: number) => `in ${days} days`,
-    limits: "Limits",
-    until: (date: string) => `until ${date}`,
-    metrics: "Metrics only",
     metricsHint: "For Prometheus: it can read /metrics, and nothing else.",
-    access: "Access key",
     secret: "Secret key",
     copyAccess: "Copy the access key",
     copySecret: "Copy the secret key",
@@ -55,8 +47,6 @@ const words = speak(
     copyCompose: "Copy the rancher-compose command",
     saved: "I have saved the secret",
     done: "Done",
-    deleteTitle: (name: string) => `Delete the key ${name}?`,
-    deleteSays: "Programs that use it lose access at once.",
     program: "Command line",
     programSays: "Install it on any machine with Python 3.15 or later. The line is valid for a few minutes.",
     copyInstall: "Copy the command",
@@ -71,7 +61,6 @@ const words = speak(
     ownSay: "拥有你在所有环境中的权限。",
     add: "添加 key",
     addOwn: "添加账号 key",
-    none: "还没有 key。",
     role: "角色",
     roleHint: "此 key 的权限不会超过你的权限；你离开环境后，它即失效。",
     yours: "与你相同",
@@ -81,11 +70,7 @@ const words = speak(
     expires: "过期时间",
     never: "永不",
     inDays: (days: number) => `${days} 天后`,
-    limits: "限制",
-    until: (date: string) => `至 ${date}`,
-    metrics: "仅限指标",
     metricsHint: "供 Prometheus 使用：只能读取 /metrics。",
-    access: "Access key",
     secret: "Secret key",
     copyAccess: "复制 access key",
     copySecret: "复制 secret key",
@@ -97,8 +82,6 @@ const words = speak(
     copyCompose: "复制 rancher-compose 命令",
     saved: "我已保存 secret",
     done: "完成",
-    deleteTitle: (name: string) => `删除 key ${name}？`,
-    deleteSays: "使用它的程序将无法再访问 API。",
     program: "命令行工具",
     programSays: "可安装在任何有 Python 3.15 或更高版本的机器上。此命令几分钟内有效。",
     copyInstall: "复制命令",
@@ -138,6 +121,7 @@ export default function ApiKeys() {
           </header>
           <Problem error={known.problem("apikeys")} />
           <Keys
+            label={words.title}
             rows={known.rows("apikeys")}
             isLoaded={known.isLoaded("apikeys")}
             name=""
@@ -155,97 +139,14 @@ export default function ApiKeys() {
         </div>
       </div>
       {asked?.verb === "add" && <AddKey question={asked} onClose={() => setAsked(null)} onMade={setMade} />}
-      {asked?.verb === "delete" && (
-        <Ask
-          title={words.deleteTitle(nameOf(asked.row))}
-          verb={common.delete}
-          isBad
-          onClose={() => setAsked(null)}
-          act={() => remove(asked.row.links["self"] ?? "").then(asked.after)}
-        >
-          <p>{words.deleteSays}</p>
-        </Ask>
-      )}
+      {asked?.verb === "delete" && <DeleteKey row={asked.row} after={asked.after} onClose={() => setAsked(null)} />}
       {made && <Secret row={made} onClose={() => setMade(null)} />}
     </Page>
   );
 }
 
 const endpoint = (): string => `${clientOrigin()}/v1/projects/${projectId.value}`;
-const nameOf = (row: ApiKey): string => row.name || row.publicValue || row.id;
-
 const stacks = () => store.value?.rows("environments") ?? [];
-
-function limitsOf({ role, stackId, expires }: ApiKey): string {
-  const stack = stackId && (stacks().find((each) => each.id === stackId)?.name ?? stackId);
-  return [role, stack, expires && words.until(expires.slice(0, 10))].filter(Boolean).join(", ");
-}
-
-interface KeysProps {
-  readonly rows: readonly ApiKey[];
-  readonly isLoaded: boolean;
-  /** Begins the names in the address. */
-  readonly name: string;
-  readonly onDelete: (row: ApiKey) => void;
-  readonly after: () => unknown;
-}
-
-function Keys({ rows, isLoaded, name, onDelete, after }: KeysProps) {
-  const columns: readonly Column<ApiKey>[] = [
-    {
-      id: "name",
-      head: common.name,
-      class: "main",
-      by: nameOf,
-      cell: (row) => (
-        <>
-          {nameOf(row)} {row.metricsOnly && <span class="badge">{words.metrics}</span>}
-        </>
-      ),
-    },
-    {
-      id: "state",
-      head: common.state,
-      by: (row) => row.state,
-      cell: (row) => (row.whyRefused ? <span class="problem">{row.whyRefused}</span> : <State row={row} />),
-    },
-    { id: "limits", head: words.limits, cell: limitsOf },
-    { id: "access", head: words.access, cell: (row) => <code>{row.publicValue}</code> },
-    { id: "description", head: common.description, cell: (row) => row.description },
-    {
-      id: "created",
-      head: common.created,
-      by: (row) => row.createdTS ?? 0,
-      cell: (row) => row.createdTS && <When at={row.createdTS} />,
-    },
-    {
-      id: "tools",
-      head: "",
-      class: "tools",
-      cell: (row) => (
-        <RowMenu
-          name={nameOf(row)}
-          items={[
-            ...activation(row, after),
-            "update" in row.actions && { label: `${common.delete}…`, isBad: true, act: () => onDelete(row) },
-          ]}
-        />
-      ),
-    },
-  ];
-  return (
-    <Table
-      label={words.title}
-      name={name}
-      rows={rows}
-      isLoaded={isLoaded}
-      columns={columns}
-      keyOf={(row) => row.id}
-      {...(rows.length > 8 && { textOf: (row: ApiKey) => `${row.name}\n${row.publicValue}\n${row.description}` })}
-      empty={<p class="empty">{words.none}</p>}
-    />
-  );
-}
 
 function OwnKeys({ onAsk }: { onAsk: (question: Question) => void }) {
   const [turn, setTurn] = useState(0);
@@ -258,6 +159,7 @@ function OwnKeys({ onAsk }: { onAsk: (question: Question) => void }) {
       <p class="soft">{words.ownSay}</p>
       <Problem error={error} />
       <Keys
+        label={words.title}
         rows={rows}
         isLoaded={value !== null || error !== null}
         name="own-"
@@ -336,7 +238,7 @@ function AddKey({ question, onClose, onMade }: AddProps) {
           ...LIFETIMES_DAYS.map((each) => ({ value: `${each}`, label: words.inDays(each) })),
         ]}
       />
-      <Flag label={words.metrics} hint={words.metricsHint} value={metricsOnly} onChange={setMetricsOnly} />
+      <Flag label={keyWords.metrics} hint={words.metricsHint} value={metricsOnly} onChange={setMetricsOnly} />
     </Ask>
   );
 }
@@ -354,7 +256,7 @@ function Secret({ row, onClose }: { row: ApiKey; onClose: () => void }) {
       <div class="stack">
         <p>{words.madeSays}</p>
         <div class="field">
-          <span>{words.access}</span>
+          <span>{keyWords.access}</span>
           <Copyable text={access ?? ""} label={words.copyAccess} />
         </div>
         <div class="field">

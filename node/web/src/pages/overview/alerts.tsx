@@ -23,6 +23,9 @@ const words = speak(
     says: "A problem that lasts is sent once, and once more when it ends.",
     none: "Nobody is told of problems yet",
     noneWhy: "Owners and administrators add receivers: a Slack channel, an ntfy topic, a mailbox or any webhook.",
+    onlyCluster: "The cluster's receivers are told of problems",
+    onlyClusterWhy:
+      "Only administrators see them. This environment has no receivers of its own; its owners can add some.",
     add: "Add receiver",
     format: "Type",
     json: "Webhook (JSON)",
@@ -56,6 +59,8 @@ const words = speak(
     says: "持续存在的问题会发送一次，结束时再发送一次。",
     none: "还没有人接收问题通知",
     noneWhy: "所有者和管理员可以添加接收方：Slack 频道、ntfy 主题、邮箱或任意 webhook。",
+    onlyCluster: "问题会通知集群的接收方",
+    onlyClusterWhy: "只有管理员能看到它们。此环境没有自己的接收方；所有者可以添加。",
     add: "添加接收方",
     format: "类型",
     json: "Webhook（JSON）",
@@ -106,7 +111,11 @@ export default function Alerts() {
   };
   return (
     <ListPage
-      words={words}
+      words={
+        alerting.hasHiddenReceiver
+          ? { title: words.title, says: words.says, none: words.onlyCluster, noneWhy: words.onlyClusterWhy }
+          : words
+      }
       icon={Bell}
       error={alerting.error}
       add={mayChange && { label: words.add, to: () => setWindow("add") }}

@@ -43,6 +43,8 @@ const HOURS = [1, 4, 12, 24, 7 * 24];
 export interface Alerting {
   /** Null until they have come. */
   readonly receivers: readonly AlertReceiver[] | null;
+  /** The cluster has a receiver, which only administrators see. */
+  readonly hasHiddenReceiver: boolean;
   readonly silences: readonly AlertSilence[];
   readonly error: Error | null;
   /** Owners and administrators may. */
@@ -66,6 +68,7 @@ export function useAlerting(): Alerting {
   const project = projects.value?.find((each) => each.id === projectId.value);
   return {
     receivers: receivers.rows ?? null,
+    hasHiddenReceiver: !isAdmin() && !!project?.hasClusterReceiver,
     silences: silences.rows ?? [],
     error: receivers.error ?? silences.error,
     mayChange: isAdmin() || !!project?.actions["setmembers"],

@@ -1,7 +1,7 @@
 /** The containers of a service; those that an upgrade keeps are marked. */
 import { keptOf } from "../../api/services.ts";
 import type { Service, ServiceExposeMap } from "../../api/types.ts";
-import { inEnvironment, store } from "../../context.ts";
+import { store } from "../../context.ts";
 import { ContainerTable } from "../../parts/containers.tsx";
 import { useLoaded, useTurn } from "../../parts/loaded.ts";
 import { speak } from "../../words/index.ts";
@@ -22,11 +22,6 @@ const words = speak(
 );
 
 /** A host's name as a link. */
-export function HostLink({ id }: { id: string | null }) {
-  if (!id) return <span class="soft">–</span>;
-  return <a href={inEnvironment(`infra/hosts/${id}`)}>{store.value?.row("hosts", id)?.name ?? id}</a>;
-}
-
 /** The containers that its selector finds: its name leads to them, but they are not its own. */
 export function Selected({ service }: { service: Service }) {
   const path = `${service.links["serviceExposeMaps"]}?limit=-1`;

@@ -2,12 +2,12 @@
 import type { Service, ServicePlacement } from "../../api/types.ts";
 import { inEnvironment, store } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
+import { HostLink } from "../../parts/host-link.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { Message } from "../../parts/message.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
-import { HostLink } from "./service-containers.tsx";
 
 /** As node/api/definitions/placements.py writes them. */
 interface PlacedContainer {

@@ -2,10 +2,10 @@
 import { endpointUrl } from "../../api/services.ts";
 import type { PublicEndpoint, Service } from "../../api/types.ts";
 import { inEnvironment, store } from "../../context.ts";
+import { HostLink } from "../../parts/host-link.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
-import { HostLink } from "./service-containers.tsx";
 
 const words = speak(
   {
