@@ -13,7 +13,7 @@ from node.capabilities.monitoring.usage_ring import UsageRing
 from node.config import Folders
 from node.installation.container import docker_run_command
 from node.ports import UsageCounters
-from scripts.lightlib.cluster import LightCluster, LightNode
+from scripts.lightlib.cluster import LightCluster, LightNode, eventually, run_node
 from tests.ui.conftest import NETWORK, address_of, wait_state
 
 HOSTS = "/env/1a5/infra/hosts"
@@ -212,3 +212,25 @@ def test_host_is_examined_from_its_page(page: Page, cluster: LightCluster) -> No
     page.get_by_role("button", name="Run checks").click()
     expect(page.get_by_role("listitem").filter(has_text="docker")).to_be_visible()
     expect(page.get_by_role("listitem").filter(has_text="h1: clock")).to_be_visible()
+
+
+def test_line_is_for_the_chosen_role(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], f"{HOSTS}/add"))
+    for role in ("worker", "manager"):
+        page.get_by_label("Role").select_option(role)
+        expect(page.get_by_text(f"It joins as a {role}")).to_be_visible()
+        token = shlex.split(page.get_by_text("corral join http").inner_text())[4]
+        rows = cluster.nodes[0].ask("GET", "/v1/projects/1a5/registrationtokens").body["data"]
+        assert [row["role"] for row in rows if row["token"] == token] == [role]
+
+
+def test_removed_host_keeps_its_name(page: Page, tmp_path: Path) -> None:
+    with LightCluster(tmp_path, network=NETWORK) as cluster:
+        first, second = cluster.found(), cluster.join()
+        wish = {"name": "last", "imageUuid": "docker:nginx", "requestedHostId": "1h2"}
+        container = first.ask("POST", "/v1/projects/1a5/containers", wish).body["id"]
+        eventually(lambda: first.ask("GET", f"/v1/containers/{container}").body["state"] == "running", "it runs")
+        assert run_node("leave", "--yes", "--lose-data", "--socket", str(second.run / "api.sock")).code == 0
+        eventually(lambda: first.ask("GET", "/v1/hosts/1h2").body["removed"], "h2 is removed")
+        page.goto(address_of(first, f"/env/1a5/infra/containers/{container}"))
+        expect(page.locator("dd").get_by_text("h2", exact=True)).to_be_visible()

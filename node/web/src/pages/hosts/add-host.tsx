@@ -18,6 +18,7 @@ import { queryOf } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { count, formatTime, speak } from "../../words/index.ts";
 import { AddMachine, UserData } from "./add-machine.tsx";
+import { chosenRole, type HostRole, RoleChoice } from "./role-choice.tsx";
 
 const words = speak(
   {
@@ -31,8 +32,6 @@ const words = speak(
     needs: (url: string) => `The new host needs Docker, curl and nftables, and must reach ${url}.`,
     ports: (overlay: number) =>
       `The other hosts must reach its ports: TCP 8080 and 8090, UDP 8090 and ${overlay}. \`corral join\` has options for other ones.`,
-    manager: "It joins as a manager: root on it controls the whole cluster.",
-    worker: "It joins as a worker: root on it controls only this environment.",
     address: "Address for the other hosts",
     addressHint: "Only if the machine has several",
     paste: "Run this command on the new host",
@@ -70,8 +69,6 @@ const words = speak(
     needs: (url: string) => `新主机需要 Docker、curl 和 nftables，并且必须能访问 ${url}。`,
     ports: (overlay: number) =>
       `其他主机必须能访问它的端口：TCP 8080 和 8090，UDP 8090 和 ${overlay}。\`corral join\` 的选项可以指定其他端口。`,
-    manager: "它将作为管理节点加入：其 root 可以控制整个集群。",
-    worker: "它将作为工作节点加入：其 root 只能控制此环境。",
     address: "供其他主机使用的地址",
     addressHint: "仅当机器有多个地址时需要",
     paste: "在新主机上粘贴这行命令",
@@ -99,8 +96,6 @@ const words = speak(
   },
 );
 
-/** Its hosts are managers by default, and those of other environments are workers. */
-const FIRST_ENVIRONMENT = "1a5";
 const HOUR = 3_600_000;
 const DAY = 24 * HOUR;
 /** For how long a new line is valid, and for how many hosts. */
@@ -125,11 +120,17 @@ export default function AddHost() {
   const [token, setToken] = useState<RegistrationToken | null>(null);
   const [error, setError] = useState<Error | null>(null);
   const projectId = store.value?.projectId;
-  const load = () => findToken().then(setToken, setError);
+  const role = chosenRole();
+  // The answer for an earlier choice may come last.
+  const show = (found: RegistrationToken) => {
+    if (found.role === chosenRole()) setToken(found);
+  };
+  const load = () => findToken(role).then(show, setError);
   useEffect(() => {
     setToken(null);
+    setError(null);
     void load();
-  }, [projectId]);
+  }, [projectId, role]);
   const clouds = mayCreate("machine") ? [...PROVIDERS] : [];
   const places = [
     { id: "", name: words.custom, says: words.customSays },
@@ -157,14 +158,15 @@ export default function AddHost() {
           </li>
         ))}
       </ul>
+      <RoleChoice />
       <Problem error={error} />
       {driver ? (
         <div key={`${projectId} ${driver}`} class="in-cloud stack">
           {token && <Reach url={urlOf(token)} onChange={load} />}
-          {provider ? <AddMachine driver={driver} provider={provider} /> : <UserData />}
+          {provider ? <AddMachine driver={driver} provider={provider} /> : <UserData key={role} />}
           {!provider && <Joined />}
         </div>
-      ) : token ? (
+      ) : token?.role === role ? (
         <Line token={token} onToken={setToken} reload={load} />
       ) : (
         !error && <p>{common.loading}</p>
@@ -175,18 +177,18 @@ export default function AddHost() {
 
 const urlOf = (token: RegistrationToken): string => (token.registrationUrl ?? "").replace(/\/v1\/scripts\/.*/, "");
 
-const make = (span: number | null, usesLeft: number | null) =>
-  post<RegistrationToken>(listUrl("registrationTokens"), { expires: span && clusterNow() + span, usesLeft });
+const make = (role: HostRole, span: number | null, usesLeft: number | null) =>
+  post<RegistrationToken>(listUrl("registrationTokens"), { expires: span && clusterNow() + span, usesLeft, role });
 
 /** Return the newest line for any number of hosts that is good for a while and at most about a day, or a new one. */
-async function findToken(): Promise<RegistrationToken> {
+async function findToken(wanted: HostRole): Promise<RegistrationToken> {
   const { data } = await get<{ data: RegistrationToken[] }>(`${listUrl("registrationTokens")}?state=active`);
-  const good = data.filter(({ accountId, command, expiresTS, role, usesLeft }) => {
-    if (role !== (accountId === FIRST_ENVIRONMENT ? "manager" : "worker")) return false;
+  const good = data.filter(({ command, expiresTS, role, usesLeft }) => {
+    if (role !== wanted) return false;
     const left = (expiresTS ?? Number.POSITIVE_INFINITY) - clusterNow();
     return command && !usesLeft && left >= HOUR / 2 && left <= DAY + HOUR;
   });
-  return good.at(-1) ?? make(DAY, null);
+  return good.at(-1) ?? make(wanted, DAY, null);
 }
 
 interface LineProps {
@@ -223,7 +225,7 @@ function Line({ token, onToken, reload }: LineProps) {
           <span class="line">
             {words.another}
             {LIMITS.map(([name, span, uses]) => (
-              <ActionButton key={name} kind="link" act={async () => onToken(await make(span, uses))}>
+              <ActionButton key={name} kind="link" act={async () => onToken(await make(chosenRole(), span, uses))}>
                 {words[name]}
               </ActionButton>
             ))}
@@ -234,7 +236,6 @@ function Line({ token, onToken, reload }: LineProps) {
         <p class="soft">
           {words.needs(url)} {overlayPort && <Message text={words.ports(overlayPort)} />}
         </p>
-        {token.role && <p class="soft">{words[token.role]}</p>}
         <PairsField label={common.labels} value={labels} onChange={setLabels} />
         <TextField label={words.address} hint={words.addressHint} value={address} onChange={setAddress} isMono />
         <Joined />

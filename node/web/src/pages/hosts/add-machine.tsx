@@ -14,6 +14,7 @@ import { useMachines } from "../../parts/machines.tsx";
 import { go } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { count, formatTime, speak } from "../../words/index.ts";
+import { chosenRole } from "./role-choice.tsx";
 
 const words = speak(
   {
@@ -182,7 +183,13 @@ function Order({ driver, account, machines }: { driver: string; account: object;
       .filter(Boolean)
       .map((port) => Number(port) || port);
     for (const each of missing) {
-      await post(url, { ...account, name: each, openPorts, labels: Object.fromEntries(labels.filter(([key]) => key)) });
+      await post(url, {
+        ...account,
+        name: each,
+        role: chosenRole(),
+        openPorts,
+        labels: Object.fromEntries(labels.filter(([key]) => key)),
+      });
       setMade((known) => [...known, each]);
     }
     if (location.pathname === `${hosts}/add`) go(hosts);
@@ -206,7 +213,9 @@ function Order({ driver, account, machines }: { driver: string; account: object;
 export function UserData() {
   const [token, setToken] = useState<RegistrationToken | null>(null);
   const make = async () =>
-    setToken(await post(listUrl("registrationTokens"), { expires: clusterNow() + 3_600_000, usesLeft: 1 }));
+    setToken(
+      await post(listUrl("registrationTokens"), { expires: clusterNow() + 3_600_000, usesLeft: 1, role: chosenRole() }),
+    );
   return (
     <section class="stack">
       <p>{words.other}</p>
