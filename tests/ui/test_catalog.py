@@ -3,11 +3,12 @@
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from playwright.sync_api import Page, expect
 
-from scripts.lightlib.cluster import LightCluster
+from scripts.lightlib.cluster import LightCluster, eventually
 from tests.fakes.catalogs import GitRepository, template_files
 from tests.ui.conftest import NETWORK, PROJECT, address_of, findings_of
 from tests.ui.test_access import Admin, log_in
@@ -160,3 +161,40 @@ def test_hostile_readme_and_icon_run_nothing_and_load_nothing(page: Page, admin:
     expect(page.locator("img.template-icon")).to_have_js_property("naturalWidth", 40)
     assert page.evaluate("window.owned") is None
     assert [each for each in asked if "stolen" in each] == []
+
+
+@pytest.mark.tier(2)
+def test_reload_asks_for_a_typed_password_again(page: Page, admin: Admin) -> None:
+    page.on("dialog", lambda question: question.accept())
+    admin.open(page, "/env/1a5/catalog/builtin:postgres")
+    field = page.get_by_label("Password *", exact=True)
+    field.fill("my own password")
+    assert "my own" not in page.evaluate("JSON.stringify([sessionStorage, localStorage])")
+    page.reload()
+    expect(page.get_by_text("Type again, since a reload keeps no passwords: Password")).to_be_visible()
+    expect(field).to_be_empty()
+    expect(page.get_by_role("button", name="Launch")).to_be_disabled()
+    field.fill("my own password")
+    expect(page.get_by_role("button", name="Launch")).to_be_enabled()
+
+
+def test_deleted_application_is_launched_again_with_its_data(page: Page, admin: Admin) -> None:
+    def launch_postgres() -> Any:
+        expect(page.get_by_role("region", name="Plan")).to_be_visible()
+        page.get_by_role("button", name="Launch").click()
+        expect(page).to_have_url(re.compile("/apps/stacks/"))
+        return admin.ask("GET", f"{PROJECT}/environments/{page.url.rpartition('/')[2]}")
+
+    admin.open(page, "/env/1a5/catalog/builtin:postgres")
+    first = launch_postgres()
+    path = f"{PROJECT}/environments/{first['id']}"
+    eventually(lambda: admin.ask("GET", path)["release"]["state"] == "succeeded", "it runs")
+    admin.ask("DELETE", path)
+    eventually(lambda: admin.ask("GET", path)["state"] == "removed", "it is removed")
+    admin.open(page, "/env/1a5/catalog/builtin:postgres")
+    expect(page.get_by_role("alert")).to_contain_text("A deleted stack postgres has left data")
+    expect(page.get_by_role("main")).not_to_contain_text("${secret")
+    page.get_by_role("button", name="Use its data and passwords").click()
+    expect(page.get_by_role("region", name="Privileges on your hosts")).to_contain_text("postgres_data")
+    page.get_by_label("I trust this template").check()
+    assert launch_postgres()["environment"]["PASSWORD"] == first["environment"]["PASSWORD"]

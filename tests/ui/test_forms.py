@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster, eventually, run_node
@@ -130,3 +131,64 @@ def test_typing_over_a_selection_breaks_no_policy(page: Page, cluster: LightClus
     for number in range(30):
         editor.fill(text := f'web:\n  image: "nginx:{number}" # a\n  ports: [80]')
     assert text_in(editor) == text
+
+
+@pytest.mark.tier(2)
+def test_environment_has_one_save_and_asks_before_it_is_left(page: Page, cluster: LightCluster) -> None:
+    node, questions = cluster.nodes[0], []
+    account = node.ask("POST", "/v1/accounts", {"name": "zoe", "kind": "user"}).body["id"]
+    node.ask("POST", "/v1/passwords", {"accountId": account, "publicValue": "zoe", "secretValue": "a good password"})
+    path = f"/v1/projects/{node.ask('POST', '/v1/projects', {'name': 'team'}).body['id']}"
+    page.on("dialog", lambda question: (questions.append(question.message), question.dismiss()))
+    page.goto(address_of(node, path.replace("/v1/projects", "/settings/env")))
+    page.get_by_label("Description").fill("ours")
+    page.get_by_label("Add a member").fill("zoe")
+    page.get_by_role("button", name="+ zoe").click()
+    page.get_by_label("Role of zoe").select_option("owner")
+    page.get_by_role("link", name="All environments").click()
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_text("Saved", exact=True)).to_be_visible()
+    assert node.ask("GET", path).body["description"] == "ours"
+    assert account in [row["externalId"] for row in node.ask("GET", f"{path}/projectmembers").body["data"]]
+    page.get_by_role("link", name="All environments").click()
+    expect(page.get_by_role("link", name="Add environment")).to_be_visible()
+    assert questions == ["What you have typed here will be lost. Leave this page?"]
+
+
+@pytest.mark.tier(2)
+def test_error_is_said_once_and_without_the_name_in_the_api(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/infra/hosts/1h2"))
+    page.get_by_role("button", name="More: h2").click()
+    page.get_by_role("menuitem", name="Drain").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_role("textbox").fill("soon")
+    dialog.get_by_role("button", name="Drain").click()
+    expect(dialog.get_by_role("alert")).to_have_text("expected a whole number, got 'soon'")
+    expect(dialog.get_by_role("textbox")).to_have_attribute("aria-invalid", "true")
+    expect(dialog).not_to_contain_text("deadlineMillis")
+
+
+@pytest.mark.tier(2)
+def test_service_gets_secrets_and_keeps_what_the_form_does_not_show(page: Page, cluster: LightCluster) -> None:
+    shop = Shop(cluster)
+    for name in ("db.pass", "old"):
+        cluster.nodes[0].ask("POST", f"{PROJECT}/secrets", {"name": name, "value": "c2VzYW1l"})
+    old = {"environment": {"A": "1", "OLD": "${secret:old}"}, "secretReferences": ["old"]}
+    service = shop.add_service("web", secrets=[{"name": "old", "target": "/old", "uid": 33}], **old)
+    wait_state(cluster.nodes[0], f"services/{service}", "active")
+    page.goto(f"{shop.page_of(service)}/upgrade")
+    page.get_by_role("button", name="Secrets old").click()
+    page.get_by_label("Path 1").fill("/etc/old")
+    page.get_by_label("Secret of file 2").select_option("db.pass")
+    page.get_by_label("Secret of variable 2").select_option("db.pass")
+    page.get_by_role("group", name="Secrets as variables").get_by_role("button", name="Remove old").click()
+    page.get_by_label("Path 2").fill("")
+    expect(page.get_by_text("The secret db.pass needs a path")).to_be_visible()
+    page.get_by_label("Path 2").fill("/run/db")
+    assert not findings_of(page)
+    page.get_by_role("button", name="Upgrade").click()
+    launch = wait_state(cluster.nodes[0], f"services/{service}", "upgraded")["launchConfig"]
+    files = [(each["name"], each["target"], each.get("uid", 0)) for each in launch["secrets"]]
+    assert files == [("old", "/etc/old", 33), ("db.pass", "/run/db", 0)]
+    assert launch["environment"] == {"A": "1", "DB_PASS": "${secret:db.pass}"}
+    assert launch["secretReferences"] == ["db.pass"]

@@ -71,7 +71,7 @@ def test_directory_is_turned_on_by_a_login_and_its_group_becomes_a_member(
         page.goto(address_of(admin.node, "/settings/env/1a5"))
         page.get_by_label("Add a member").fill("ops")
         page.get_by_role("button", name="+ ops (group)").click()
-        page.get_by_role("button", name="Save members").click()
+        page.get_by_role("button", name="Save", exact=True).click()
         expect(page.get_by_text("Saved")).to_be_visible()
         page.reload()
         expect(page.get_by_label("Role of ops (group)")).to_have_value("member")

@@ -165,14 +165,14 @@ def test_service_gets_a_domain_and_a_stable_address(page: Page, cluster: LightCl
     page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
     page.get_by_label("Image").fill("nginx:1.8")
     page.get_by_role("button", name="Domains, stable address and selectors").click()
-    page.get_by_role("textbox", name="Domains").fill("shop.test:8000/api")
+    page.get_by_label("Domain 1", exact=True).fill("shop.test:8000/api")
     page.get_by_role("checkbox", name="Stable address").check()
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("link", name="shop.test/api")).to_have_attribute("href", "https://shop.test/api")
     expect(page.get_by_role("row", name="shop.test/api")).to_contain_text("active")
     expect(page.get_by_text(service_named(cluster, "nginx")["vip"])).to_be_visible()
     choose(page, "More: nginx", "Edit")
-    page.get_by_role("textbox", name="Domains").fill("wiki.test")
+    page.get_by_label("Domain 1", exact=True).fill("wiki.test")
     page.get_by_role("button", name="Save").click()
     expect(page.get_by_role("link", name="wiki.test")).to_be_visible()
     expect(page.get_by_role("link", name="shop.test/api")).to_have_count(0)
@@ -195,7 +195,7 @@ def test_domain_gets_options_and_keeps_its_users(page: Page, cluster: LightClust
     page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
     page.get_by_label("Image").fill("nginx:1.8")
     page.get_by_role("button", name="Domains, stable address and selectors").click()
-    page.get_by_role("textbox", name="Domains").fill("shop.test")
+    page.get_by_label("Domain 1", exact=True).fill("shop.test")
     page.get_by_role("button", name="Create").click()
     row = page.get_by_role("row", name="shop.test")
     for inputs, shown in (
@@ -221,3 +221,46 @@ def test_service_without_containers_shows_those_that_its_selector_finds(page: Pa
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("link", name="web_worker_1")).to_be_visible()
     expect(page.get_by_role("link", name="Upgrade")).to_have_count(0)
+
+
+@pytest.mark.tier(2)
+def test_domain_is_added_and_removed_on_the_page_of_its_service(page: Page, cluster: LightCluster) -> None:
+    path = f"{PROJECT}/services/{add_service(cluster, 'shop', NGINX)}"
+    open_service(page, cluster, service_named(cluster, "shop"))
+    page.get_by_role("button", name="Add domain").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Domain 1", exact=True).press_sequentially("shop_.test:8000")
+    dialog.get_by_role("button", name="Add", exact=True).click()
+    expect(dialog.get_by_role("alert")).to_have_count(1)
+    dialog.get_by_label("Domain 1", exact=True).fill("https://shop.test/api")
+    cluster.nodes[0].ask("PUT", path, {"domains": ["theirs.test:80"]})
+    dialog.get_by_role("button", name="Add", exact=True).click()
+    row = page.get_by_role("row", name="shop.test/api")
+    row.get_by_role("button", name="Edit").click()
+    assert service_named(cluster, "shop")["domains"] == ["theirs.test:80", "shop.test:8000/api"]
+
+    dialog.get_by_label("New user").fill("bo:b")
+    dialog.get_by_label("Password").fill("secret")
+    dialog.get_by_role("button", name="Save").click()
+    expect(dialog.get_by_label("New user")).to_have_accessible_description(re.compile("cannot have a colon"))
+    dialog.get_by_role("button", name="Cancel").click()
+    assert service_named(cluster, "shop")["domainOptions"] is None
+
+    row.get_by_role("button", name="Remove").click()
+    dialog.get_by_role("button", name="Remove").click()
+    expect(row).to_have_count(0)
+    assert service_named(cluster, "shop")["domains"] == ["theirs.test:80"]
+
+
+def test_rule_that_another_has_added_meanwhile_stays(page: Page, cluster: LightCluster) -> None:
+    row = add_balancer(cluster, ["8081"])
+    open_service(page, cluster, row)
+    page.get_by_role("link", name="Edit rules").click()
+    page.get_by_role("group", name="Rule 1").get_by_label("Hostname").fill("mine.test")
+    rules = [*row["portRules"], row["portRules"][0] | {"hostname": "theirs.test"}]
+    cluster.nodes[0].ask("PUT", f"{PROJECT}/loadbalancerservices/{row['id']}", {"portRules": rules})
+    expect(page.get_by_role("alert", name="Changed by somebody else")).to_contain_text("theirs.test")
+    page.get_by_role("button", name="Keep these changes").click()
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_role("link", name="Edit rules")).to_be_visible()
+    assert {each["hostname"] for each in service_named(cluster, "lb")["portRules"]} == {"mine.test", "theirs.test"}

@@ -1,13 +1,16 @@
 """Two people change one thing: a form that was open meanwhile undoes nothing of the other's change."""
 
+import re
 from typing import Any
 
-from playwright.sync_api import Page, expect
+import pytest
+from playwright.sync_api import Page, Route, expect
 
 from scripts.lightlib.cluster import LightCluster
 from tests.ui.conftest import address_of
 
 PROJECT = "/v1/projects/1a5"
+UPGRADE = re.compile("action=upgrade")
 
 
 def ask(cluster: LightCluster, method: str, path: str, body: object = None) -> Any:
@@ -58,10 +61,36 @@ def test_upgrade_builds_on_the_one_that_came_between(page: Page, cluster: LightC
     page.get_by_label("Image").fill("nginx:1.9")
     theirs = {"imageUuid": "docker:nginx:1.8.1", "environment": {"MODE": "fast"}}
     ask(cluster, "POST", f"{path}?action=upgrade", {"inServiceStrategy": {"launchConfig": theirs}})
+    page.get_by_role("button", name="Keep these changes").click()
     expect(page.get_by_role("table", name="What changes: 1 change")).to_contain_text("nginx:1.8.1")
     page.get_by_role("button", name="Upgrade").click()
     expect(page).to_have_url(address)
     assert (theirs | {"imageUuid": "docker:nginx:1.9"}).items() <= ask(cluster, "GET", path)["launchConfig"].items()
+
+
+@pytest.mark.tier(2)
+def test_upgrade_is_refused_until_the_variable_of_another_is_seen(page: Page, cluster: LightCluster) -> None:
+    path, address = add_service(cluster, "api")
+    page.goto(f"{address}/upgrade")
+    page.get_by_role("button", name=re.compile("^Environment( variables)?$")).click()
+    page.get_by_label("Name 1").fill("MINE")
+
+    def come_between(route: Route) -> None:
+        theirs = {"imageUuid": "docker:nginx:1.8", "environment": {"THEIRS": "1"}}
+        ask(cluster, "POST", f"{path}?action=upgrade", {"inServiceStrategy": {"launchConfig": theirs}})
+        route.continue_()
+
+    page.route(UPGRADE, come_between, times=1)
+    with page.expect_response(UPGRADE) as refused:
+        page.get_by_role("button", name="Upgrade").click()
+    assert refused.value.status == 412
+    expect(page.get_by_role("alert", name="Changed by somebody else")).to_contain_text("environment.THEIRS")
+    expect(page.get_by_role("button", name="Upgrade")).to_be_disabled()
+    page.get_by_role("button", name="Keep these changes").click()
+    expect(page.get_by_role("alert")).to_have_count(0)
+    page.get_by_role("button", name="Upgrade").click()
+    expect(page).to_have_url(address)
+    assert ask(cluster, "GET", path)["launchConfig"]["environment"] == {"THEIRS": "1", "MINE": ""}
 
 
 def test_new_role_of_one_member_brings_no_removed_one_back(page: Page, cluster: LightCluster) -> None:
@@ -71,7 +100,7 @@ def test_new_role_of_one_member_brings_no_removed_one_back(page: Page, cluster: 
     page.goto(address_of(cluster.nodes[0], f"/settings/env/{project}"))
     page.get_by_label("Role of").nth(1).select_option("readonly")
     ask(cluster, "POST", f"/v1/projects/{project}?action=setmembers", {"members": members[:2]})
-    page.get_by_role("button", name="Save members").click()
+    page.get_by_role("button", name="Save").click()
     expect(page.get_by_label("Role of")).to_have_count(2)
     rows = ask(cluster, "GET", f"/v1/projects/{project}/projectmembers")["data"]
     assert {row["externalId"]: row["role"] for row in rows} == {ids[0]: "owner", ids[1]: "readonly"}

@@ -20,3 +20,21 @@ export function withChanges<T>(
   for (const [key, item] of wanted) if (JSON.stringify(item) !== JSON.stringify(before.get(key))) merged.set(key, item);
   return [...merged.values()];
 }
+
+export const isSame = (one: unknown, other: unknown): boolean => JSON.stringify(one) === JSON.stringify(other);
+const isRecord = (value: unknown): value is Record<string, unknown> =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
+
+/** Pairs are told apart by their names, and other entries by their content. */
+const keyOfEntry = (entry: unknown): string => JSON.stringify(Array.isArray(entry) ? entry[0] : entry);
+
+/** For the values of a form, at any depth: return `current` with the changes that led from `first` to `mine`. */
+export function merged<T>(first: T, mine: T, current: T): T {
+  if (isSame(mine, first)) return current;
+  if (isSame(current, first)) return mine;
+  if (Array.isArray(first) && Array.isArray(mine) && Array.isArray(current))
+    return withChanges(first, mine, current, keyOfEntry) as T;
+  if (!isRecord(first) || !isRecord(mine) || !isRecord(current)) return mine;
+  const names = Object.keys({ ...current, ...mine });
+  return Object.fromEntries(names.map((name) => [name, merged(first[name], mine[name], current[name])])) as T;
+}

@@ -9,6 +9,7 @@ import { type Changes, type Config, formOf, type LaunchForm } from "./form.ts";
 import type { Inputs } from "./inputs.ts";
 import { Ports } from "./ports.tsx";
 import { Scheduling } from "./scheduling.tsx";
+import { Secrets, secretWords } from "./secrets.tsx";
 import { words } from "./words.ts";
 
 interface Spec {
@@ -118,6 +119,12 @@ function groupsOf(form: LaunchForm): readonly Group[] {
       show: Command,
     },
     { title: words.environment, says: count(form.environment), fields: ["environment"], show: Environment },
+    {
+      title: secretWords.title,
+      says: join(...new Set([...form.secretFiles, ...form.secretVariables].map(([, secret]) => secret))),
+      fields: ["secrets", "secretReferences"],
+      show: Secrets,
+    },
     {
       title: words.volumes,
       says: join(...form.dataVolumes),

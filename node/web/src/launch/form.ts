@@ -4,6 +4,9 @@
  * Only fields that a person has changed are written.  All others stay as they are, also those that the form does not show:
  * a service that is upgraded or cloned loses nothing.
  */
+import { secretOf } from "../api/catalog.ts";
+import { isSame, merged } from "../api/edits.ts";
+import type { SecretMount } from "../api/types.ts";
 import { pastedImage } from "./names.ts";
 import { joinWords, splitWords } from "./shell.ts";
 
@@ -197,6 +200,55 @@ const logging: Codec<{ readonly driver: string; readonly options: Pairs }> = {
   },
 };
 
+// Variables that stand for a secret have a field of their own, so that users need not know how to refer to one.
+
+const referenceTo = (secret: string): string => `$\{secret:${secret}}`;
+const referencesOf = (config: Config): readonly string[] => (config["secretReferences"] ?? []) as string[];
+
+/** Return the variables whose whole value is a secret, or all the others. */
+const variablesOf = (config: Config, ofSecrets: boolean): Pairs =>
+  pairsOf(config["environment"]).filter(
+    ([, text]) => referencesOf(config).includes(secretOf(text) ?? "") === ofSecrets,
+  );
+
+const environment: Codec<Pairs> = {
+  read: (config) => variablesOf(config, false),
+  write: (config, value) => put(config, "environment", mapOf([...variablesOf(config, true), ...value])),
+};
+
+/** Each variable with the name of its secret. */
+const secretVariables: Codec<Pairs> = {
+  read: (config) => variablesOf(config, true).map(([name, text]) => [name, secretOf(text) ?? ""]),
+  write: (config, value) => {
+    const mine = value.map(([name, secret]) => [name, referenceTo(secret)] as const);
+    const made = put(config, "environment", mapOf([...variablesOf(config, false), ...mine]));
+    const isTakenOut = (secret: string) =>
+      JSON.stringify(config).includes(referenceTo(secret)) && !JSON.stringify(made).includes(referenceTo(secret));
+    const kept = referencesOf(config).filter((secret) => !isTakenOut(secret));
+    return put(made, "secretReferences", [...new Set([...kept, ...value.map(([, secret]) => secret)])]);
+  },
+};
+
+const mountsOf = (config: Config): readonly SecretMount[] => (config["secrets"] ?? []) as SecretMount[];
+/** The other kinds are what compose has sent from a project's folder. */
+const isFile = (mount: SecretMount): boolean => (mount.kind ?? "file") === "file";
+
+/** Each path with the name of its secret.  A file keeps its owner and its mode if either of both changes. */
+const secretFiles: Codec<Pairs> = {
+  read: (config) =>
+    mountsOf(config)
+      .filter(isFile)
+      .map((mount) => [mount.target, mount.name]),
+  write: (config, value) => {
+    const files = mountsOf(config).filter(isFile);
+    const mine = value.map(([path, name]) => {
+      const old = files.find((each) => each.target === path.trim()) ?? files.find((each) => each.name === name);
+      return { ...old, name, target: path.trim() };
+    });
+    return put(config, "secrets", [...mountsOf(config).filter((each) => !isFile(each)), ...mine]);
+  },
+};
+
 const CODECS = {
   image: field<string>(
     "imageUuid",
@@ -211,7 +263,9 @@ const CODECS = {
   tty: flag("tty"),
   stdinOpen: flag("stdinOpen"),
   runsOnce: labelFlag(ONCE),
-  environment: field<Pairs>("environment", pairsOf, mapOf),
+  environment,
+  secretVariables,
+  secretFiles,
   dataVolumes: list("dataVolumes"),
   dataVolumesFromLaunchConfigs: list("dataVolumesFromLaunchConfigs"),
   volumeDriver: text("volumeDriver"),
@@ -273,7 +327,7 @@ function writeAll<C extends AnyCodecs>(codecs: C, config: Config, values: Partia
   return made;
 }
 
-export const isSame = (one: unknown, other: unknown): boolean => JSON.stringify(one) === JSON.stringify(other);
+export { isSame };
 
 /** Return what the form shows of a launchConfig. */
 export const formOf = (config: Config, changes: Changes = {}): LaunchForm =>
@@ -281,3 +335,9 @@ export const formOf = (config: Config, changes: Changes = {}): LaunchForm =>
 
 /** Return the launchConfig with the changes. */
 export const configOf = (config: Config, changes: Changes): Config => writeAll(CODECS, config, changes);
+
+/** Return the changes that do to `current` what `changes` did to `first`, and undo nothing else. */
+export function rebased(first: Config, changes: Changes, current: Config): Changes {
+  const form = merged(formOf(first), formOf(first, changes), formOf(current));
+  return Object.fromEntries(Object.entries(form).filter(([name]) => name in changes));
+}

@@ -6,13 +6,12 @@ import { TextField } from "../parts/form.tsx";
 import { Flag, Lines } from "../parts/inputs.tsx";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
+import { DomainsField } from "./domains.tsx";
 import { type Config, configOf, formOf, type Health } from "./form.ts";
 
 export const reachWords = speak(
   {
     title: "Domains, stable address and selectors",
-    domains: "Domains",
-    domainsHint: "NAME[:PORT][/PATH], one per line. Every host serves them with HTTPS, and sends the requests to PORT.",
     stable: "Stable address",
     stableHint: "Its name has one address, which stays when containers are replaced.",
     selectorLink: "Link to services with these labels",
@@ -25,8 +24,6 @@ export const reachWords = speak(
   },
   {
     title: "域名、固定地址与选择器",
-    domains: "域名",
-    domainsHint: "NAME[:PORT][/PATH]，每行一个。每台主机都通过 HTTPS 提供服务，并把请求转发到 PORT。",
     stable: "固定地址",
     stableHint: "其名称只对应一个地址，容器被替换时地址不变。",
     selectorLink: "链接带有这些标签的服务",
@@ -96,14 +93,7 @@ export function ReachFields({ type, value, change, error }: Props) {
   return (
     <>
       {type === "externalService" && <External type={type} value={value} change={change} error={error} />}
-      {has("domains") && (
-        <Lines
-          {...input("domains")}
-          label={words.domains}
-          hint={words.domainsHint}
-          placeholder={common.example("shop.example.com:80")}
-        />
-      )}
+      {has("domains") && <DomainsField {...input("domains")} />}
       {has("vip") && <Flag {...input("assignServiceIpAddress")} label={words.stable} hint={words.stableHint} />}
       {has("selectorLink") && (
         <TextField

@@ -1,10 +1,12 @@
 /** Changes the rules of a load balancer.  Only other public ports need new containers. */
 import { post, put } from "../../api/client.ts";
+import { merged } from "../../api/edits.ts";
 import { type Balancer, isBalancer, openUpgrade } from "../../api/services.ts";
 import { listUrl, store } from "../../context.ts";
 import { type BalancerForm, balancerForm, fieldsOf, listenerPort, publicPorts } from "../../launch/balancer.ts";
 import { isSame } from "../../launch/form.ts";
 import { Problem, useAction } from "../../parts/action.tsx";
+import { Conflict, conflictWords } from "../../parts/conflict.tsx";
 import { useDraft } from "../../parts/draft.ts";
 import { useLoaded } from "../../parts/loaded.ts";
 import { Known, LongForm } from "../../parts/long-form.tsx";
@@ -34,11 +36,27 @@ function Edit({ id }: { id: string }) {
   return links.error ? <Problem error={links.error} /> : <p class="soft">{common.loading}</p>;
 }
 
+interface Draft {
+  /** What the form showed when the changes were made. */
+  readonly began: BalancerForm | null;
+  readonly typed: Partial<BalancerForm>;
+}
+
+const namesIn = (typed: Partial<BalancerForm>) => Object.keys(typed) as (keyof BalancerForm)[];
+
 function Form({ service, hasLinks }: { service: Balancer; hasLinks: boolean }) {
   // Only what was changed is kept and sent, so that it undoes nothing else.
-  const draft = useDraft<Partial<BalancerForm>>(`${service.accountId}/rules/${service.id}`, {});
+  const draft = useDraft<Draft>(`${service.accountId}/rules/${service.id}`, { began: null, typed: {} });
   const now = balancerForm(service);
-  const value = { ...now, ...draft.value };
+  const { began, typed } = draft.value;
+  const value = { ...now, ...typed };
+  const isOutdated = !!began && namesIn(typed).some((name) => !isSame(began[name], now[name]));
+  const change = (patch: Partial<BalancerForm>) =>
+    draft.change({ began: isOutdated ? began : now, typed: { ...typed, ...patch } });
+  const merge = (first: BalancerForm) => {
+    const form = merged(first, { ...first, ...typed }, now);
+    draft.change({ began: now, typed: Object.fromEntries(namesIn(typed).map((name) => [name, form[name]])) });
+  };
   const fields: Record<string, unknown> = fieldsOf(now, service);
   const changed = Object.entries(fieldsOf(value, service)).filter(([name, field]) => !isSame(field, fields[name]));
   const ports = publicPorts(value, service, hasLinks);
@@ -47,6 +65,7 @@ function Form({ service, hasLinks }: { service: Balancer; hasLinks: boolean }) {
     const inServiceStrategy = {
       launchConfig: { ...service.launchConfig, ports },
       digestsOfVersion: service.launchVersion,
+      ifLaunchVersion: service.launchVersion,
       rollbackAfterMillis: ROLL_BACK_AFTER,
     };
     await put(service.links["self"] ?? "", Object.fromEntries(changed));
@@ -55,16 +74,20 @@ function Form({ service, hasLinks }: { service: Balancer; hasLinks: boolean }) {
     go(servicePath(service));
   });
   const waits = isReplaced && (openUpgrade(service) || !service.actions["upgrade"]) ? words.notNow : null;
+  const lack = changed.length === 0 && !isReplaced ? words.nothing : (whatBalancerLacks(value) ?? waits);
   return (
     <LongForm
       title={serviceWords.rules}
       parent={{ href: servicePath(service), label: service.name ?? service.id }}
       verb={common.save}
       action={action}
-      why={changed.length === 0 && !isReplaced ? words.nothing : (whatBalancerLacks(value) ?? waits)}
+      why={isOutdated ? conflictWords.waits : lack}
       draft={draft}
       aside={
         <>
+          {isOutdated && began && (
+            <Conflict began={fieldsOf(began, service)} now={fields} onMerge={() => merge(began)} />
+          )}
           <RulesSummary form={value} ports={ports} />
           {hasLinks && <p class="soft">{words.linksToo}</p>}
           {isReplaced ? (
@@ -75,7 +98,7 @@ function Form({ service, hasLinks }: { service: Balancer; hasLinks: boolean }) {
         </>
       }
     >
-      <BalancerFields id={service.id} value={value} change={draft.change} error={action[1]} hasLinks={hasLinks} />
+      <BalancerFields id={service.id} value={value} change={change} error={action[1]} hasLinks={hasLinks} />
     </LongForm>
   );
 }

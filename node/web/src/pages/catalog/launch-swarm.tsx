@@ -7,12 +7,12 @@ import { LongForm } from "../../parts/long-form.tsx";
 import { go } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { deploy, deployWords } from "../orchestrators/swarm-deploy.tsx";
-import { findLack, type LaunchProps, launchWords, useAnswers } from "./launch.tsx";
+import { type LaunchProps, launchWords, useAnswers } from "./launch.tsx";
 import { catalogWords } from "./origin.tsx";
 import { QuestionField } from "./question.tsx";
 
 export function SwarmLaunchForm({ version, isCurrent, about, choice }: LaunchProps) {
-  const { draft, questions, answers, answer } = useAnswers(version, undefined);
+  const { draft, questions, answers, lack, answer } = useAnswers(version, undefined);
   const name = draft.value.name.trim();
   const action = useAction(async () => {
     const next = await deploy(name, { templates: version.files, externalId: version.externalId, environment: answers });
@@ -26,7 +26,7 @@ export function SwarmLaunchForm({ version, isCurrent, about, choice }: LaunchPro
       parent={{ href: inEnvironment("catalog"), label: catalogWords.catalog }}
       verb={launchWords.launch}
       action={action}
-      why={isCurrent ? findLack(name, questions, answers) : common.loading}
+      why={isCurrent ? lack : common.loading}
       draft={draft}
       aside={<p>{deployWords.says}</p>}
     >

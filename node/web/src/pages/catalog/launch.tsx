@@ -2,12 +2,14 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { type Answers, findUnanswered, findUnsigned, type Question, type TemplateVersion } from "../../api/catalog.ts";
+import { ApiError } from "../../api/client.ts";
 import type { Environment } from "../../api/types.ts";
 import { inEnvironment, listUrl, projectId, store } from "../../context.ts";
 import { AbandonData } from "../../parts/abandon-data.tsx";
 import { useDraft } from "../../parts/draft.ts";
+import { isShownAtField } from "../../parts/field-errors.ts";
 import { TextField } from "../../parts/form.tsx";
-import { Flag } from "../../parts/inputs.tsx";
+import { Flag, readPairs } from "../../parts/inputs.tsx";
 import { LongForm } from "../../parts/long-form.tsx";
 import { go } from "../../router.ts";
 import { common } from "../../words/common.ts";
@@ -24,6 +26,11 @@ const words = speak(
     name: "Stack name",
     needs: (label: string) => `Still needed: ${label}`,
     unsigned: (token: string, key: string) => `${token} is signed with ${key}: change both, or neither`,
+    again: (label: string) => `Type again, since a reload keeps no passwords: ${label}`,
+    earlier: (name: string) =>
+      `A deleted stack ${name} has left data, which needs the passwords it had. To begin without that data, choose another name, or delete its volumes.`,
+    takeEarlier: "Use its data and passwords",
+    decide: "Decide about the earlier data first",
     busy: "Wait until the last upgrade is finished or rolled back",
     notAsked: "The stack has this variable, but this version does not ask for it.",
     once: "Passwords are sealed and not shown again. Copy the generated ones that you need.",
@@ -39,6 +46,11 @@ const words = speak(
     name: "应用栈名称",
     needs: (label: string) => `还需要填写：${label}`,
     unsigned: (token: string, key: string) => `${token} 由 ${key} 签名：请同时修改两者，或都不修改`,
+    again: (label: string) => `刷新页面不会保留密码，请重新输入：${label}`,
+    earlier: (name: string) =>
+      `已删除的应用栈 ${name} 留下了数据，需要使用原来的密码。如不需要这些数据，请换一个名称，或删除它的卷。`,
+    takeEarlier: "沿用它的数据和密码",
+    decide: "请先决定如何处理原有数据",
     busy: "请等待上一次升级完成或回滚结束",
     notAsked: "应用栈有此变量，但此版本不再询问它。",
     once: "密码会加密保存，不会再次显示。请复制你需要的已生成密码。",
@@ -74,41 +86,84 @@ function freeName(folder: string): string {
   return name;
 }
 
-/** The questions with their answers: typed, else kept, else the default.  Passwords are no part of the draft. */
+/** What the tab keeps of the form.  It has no passwords. */
+interface Draft {
+  readonly name: string;
+  readonly typed: Answers;
+  /** The variables for which a password was typed: after a reload it must be typed again. */
+  readonly ownPasswords: readonly string[];
+  /** References to the passwords that a deleted stack of this name has left. */
+  readonly earlier: { readonly name: string; readonly answers: Answers } | null;
+}
+
+/** The questions with their answers: typed, else kept, else the default. */
 export function useAnswers(version: TemplateVersion, stack: Environment | undefined) {
-  const first = { name: freeName(version.folderName), typed: {} as Answers };
+  const first: Draft = { name: freeName(version.folderName), typed: {}, ownPasswords: [], earlier: null };
   const draft = useDraft(`${projectId.value}/catalog/${version.catalogId}/${version.folderName}/${stack?.id}`, first);
+  const { name, typed, ownPasswords, earlier } = draft.value;
   const [passwords, setPasswords] = useState<Answers>({});
-  const kept = stack?.environment ?? {};
+  const kept = stack?.environment ?? (earlier?.name === name.trim() ? earlier.answers : {});
   // Other members can set a stack's variables, so all that are sent again are shown.
-  const others = Object.keys(kept)
+  const others = Object.keys(stack?.environment ?? {})
     .filter((name) => !version.questions.some((each) => each.variable === name))
     .map((variable) => ({ variable, label: variable, description: words.notAsked, type: "string", default: "" }));
   const questions: readonly Question[] = [...version.questions, ...others];
-  const given = new Map(Object.entries({ ...kept, ...draft.value.typed, ...passwords }));
+  const lost = questions.filter(({ variable }) => ownPasswords.includes(variable) && !(variable in passwords));
+  const given = new Map(Object.entries({ ...kept, ...typed, ...passwords }));
+  for (const each of lost) given.set(each.variable, "");
   const answerOf = (each: Question) =>
     (given.get(each.variable) ?? each.default) || (each.type === "boolean" ? "false" : "");
   const answers: Answers = Object.fromEntries(questions.map((each) => [each.variable, answerOf(each)]));
   const answer = (question: Question, text: string) => {
-    const patch = { [question.variable]: text };
-    if (isSecret(question, kept[question.variable])) setPasswords({ ...passwords, ...patch });
-    else draft.change({ typed: { ...draft.value.typed, ...patch } });
+    const { variable } = question;
+    if (!isSecret(question, kept[variable])) return draft.change({ typed: { ...typed, [variable]: text } });
+    setPasswords({ ...passwords, [variable]: text });
+    const rest = ownPasswords.filter((each) => each !== variable);
+    draft.change({ ownPasswords: text === kept[variable] ? rest : [...rest, variable] });
+  };
+  const takeEarlier = (answers: Answers) => {
+    setPasswords(Object.fromEntries(Object.entries(passwords).filter(([variable]) => !(variable in answers))));
+    draft.change({
+      earlier: { name: name.trim(), answers: { ...kept, ...answers } },
+      ownPasswords: ownPasswords.filter((variable) => !(variable in answers)),
+    });
   };
   const drop = () => {
     draft.drop();
     setPasswords({});
   };
-  return { draft: { ...draft, drop }, questions, answers, answer };
+  const lack = lost[0] ? words.again(lost[0].label) : findLack(stack?.name ?? name.trim(), questions, answers);
+  return { draft: { ...draft, drop }, questions, answers, kept, lack, answer, takeEarlier };
 }
 
-export function findLack(name: string, questions: readonly Question[], answers: Answers): string | null {
+function findLack(name: string, questions: readonly Question[], answers: Answers): string | null {
   const [open, token] = [findUnanswered(questions, answers), findUnsigned(questions, answers)];
   if (!name || open) return words.needs(open?.label ?? words.name);
   return token ? words.unsigned(token.variable, token.signedWith ?? "") : null;
 }
 
+/** Return the answers that fit the data of a deleted stack, if the plan was refused for want of them. */
+function earlierAnswers(error: Error | null): Answers | null {
+  const lines = error instanceof ApiError ? error.keptAnswers : [];
+  return lines.length > 0 ? Object.fromEntries(readPairs(lines.join("\n"))) : null;
+}
+
+/** Offers the passwords of a deleted stack, whose data the new one would find. */
+function EarlierData({ name, onTake }: { name: string; onTake: () => void }) {
+  return (
+    <div class="note stack" role="alert">
+      <p>{words.earlier(name)}</p>
+      <div>
+        <button type="button" class="button" onClick={onTake}>
+          {words.takeEarlier}
+        </button>
+      </div>
+    </div>
+  );
+}
+
 export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchProps) {
-  const { draft, questions, answers, answer } = useAnswers(version, stack);
+  const { draft, questions, answers, kept, lack: unanswered, answer, takeEarlier } = useAnswers(version, stack);
   const [abandonData, setAbandonData] = useState<readonly string[]>([]);
   const [granted, setGranted] = useState("");
   const name = stack?.name ?? draft.value.name.trim();
@@ -121,7 +176,7 @@ export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchP
     ...(stack ? { abandonData } : { name, startOnCreate: true }),
   };
   const url = stack ? stack.actions["upgrade"] : listUrl("environments");
-  const lack = !url ? words.busy : !isCurrent ? common.loading : findLack(name, questions, answers);
+  const lack = !url ? words.busy : !isCurrent ? common.loading : unanswered;
   const planned = usePlan(lack ? undefined : url, body);
   const passwords = questions.filter(
     (each) => each.type === "password" && each.generated && answers[each.variable] === each.default,
@@ -139,6 +194,8 @@ export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchP
     <Flag label={words.grant} value={granted === privileges} onChange={(isOn) => setGranted(isOn ? privileges : "")} />
   );
   const error = action[1] ?? planned.error;
+  const earlier = earlierAnswers(planned.error);
+  const isSaid = earlier || (planned.error && isShownAtField(planned.error));
   return (
     <LongForm
       title={stack ? words.upgradeTitle(name) : version.name}
@@ -149,11 +206,23 @@ export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchP
       }
       verb={stack ? words.upgrade : words.launch}
       action={action}
-      why={lack ?? planned.why ?? (privileges && granted !== privileges ? words.needsGrant : null)}
+      why={
+        lack ??
+        planned.why ??
+        (earlier ? words.decide : null) ??
+        (privileges && granted !== privileges ? words.needsGrant : null)
+      }
       draft={draft}
       aside={
         <>
-          <Plan planned={planned} said={action[1]} grant={grant} warnings={version.warnings} stackName={name} />
+          {earlier && <EarlierData name={name} onTake={() => takeEarlier(earlier)} />}
+          <Plan
+            planned={planned}
+            said={isSaid ? planned.error : action[1]}
+            grant={grant}
+            warnings={version.warnings}
+            stackName={name}
+          />
           <AbandonData error={planned.error} value={abandonData} onChange={setAbandonData} />
           {stack && <p class="soft">{words.kept}</p>}
         </>
@@ -177,7 +246,7 @@ export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchP
           key={`${at} ${each.variable}`}
           question={each}
           value={answers[each.variable] ?? ""}
-          kept={stack?.environment?.[each.variable]}
+          kept={kept[each.variable]}
           error={error}
           onChange={(text) => answer(each, text)}
         />

@@ -1,11 +1,10 @@
-/** One environment: its name, and who may do what in it.  The same page adds new ones. */
-import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { get, post, put } from "../../api/client.ts";
 import { changedFields, withChanges } from "../../api/edits.ts";
 import type { Identity, Project, ProjectMember } from "../../api/types.ts";
 import { isAdmin, me, readProjects } from "../../context.ts";
-import { ActionButton, Problem, useAction } from "../../parts/action.tsx";
+import { Problem, useAction } from "../../parts/action.tsx";
+import { useDraft } from "../../parts/draft.ts";
 import { TextField } from "../../parts/form.tsx";
 import { Finder, keyOf, nameOf } from "../../parts/identities.tsx";
 import { Flag, Remove } from "../../parts/inputs.tsx";
@@ -31,7 +30,7 @@ const words = speak(
     restricted: "restricted: gets no power over hosts",
     readonly: "read-only: looks, and changes nothing",
     noMembers: "No members yet. Administrators have access.",
-    saveMembers: "Save members",
+    unsaved: "Not saved yet",
     saved: "Saved",
     back: "All environments",
   },
@@ -49,7 +48,7 @@ const words = speak(
     restricted: "受限：不能获得主机权限",
     readonly: "只读：只能查看，不能更改",
     noMembers: "除管理员外还没有成员。",
-    saveMembers: "保存成员",
+    unsaved: "尚未保存",
     saved: "已保存",
     back: "所有环境",
   },
@@ -89,17 +88,23 @@ function Head({ title }: { title: string }) {
   );
 }
 
+const BLANK = {
+  name: "",
+  description: "",
+  orchestration: "cattle" as Project["orchestration"],
+  members: null as readonly Wanted[] | null,
+};
+
 function New() {
-  const [name, setName] = useState("");
-  const [description, setDescription] = useState("");
-  const [orchestration, setOrchestration] = useState<Project["orchestration"]>("cattle");
-  const [members, setMembers] = useState<readonly Wanted[] | null>(null);
+  const { value, change, drop } = useDraft("environment", BLANK);
+  const { name, description, orchestration, members } = value;
   // Who makes an environment owns it, unless other members are chosen.
   const own = useLoaded<{ data: Identity[] }>("/v1/identities").value?.data[0];
   const shown = members ?? (own && me.value?.accountId ? [wanted(own, "owner")] : []);
   const [isAsked, error, run] = useAction(async () => {
     const made = await post<Project>("/v1/projects", { name: name.trim(), description, orchestration, members: shown });
     const known = await readProjects();
+    drop();
     // Its page says what to do next.
     const hasTab = orchestration !== "cattle" && known.some((each) => each.id === made.id);
     go(hasTab ? `/env/${made.id}/${orchestration}` : "/settings/env");
@@ -112,11 +117,18 @@ function New() {
     <form class="panels" onSubmit={submit}>
       <Head title={words.add} />
       <section class="card stack">
-        <TextField label={common.name} name="name" error={error} value={name} onChange={setName} isRequired />
-        <TextField label={common.description} value={description} onChange={setDescription} />
-        <OrchestrationChoice value={orchestration} onChange={setOrchestration} />
+        <TextField
+          label={common.name}
+          name="name"
+          error={error}
+          value={name}
+          onChange={(name) => change({ name })}
+          isRequired
+        />
+        <TextField label={common.description} value={description} onChange={(description) => change({ description })} />
+        <OrchestrationChoice value={orchestration} onChange={(orchestration) => change({ orchestration })} />
       </section>
-      <Members value={shown} onChange={setMembers} />
+      <Members value={shown} onChange={(members) => change({ members })} />
       <Problem error={error} />
       <div class="line">
         <button class="button is-main" disabled={isAsked}>
@@ -153,81 +165,93 @@ function Known({ id }: { id: string }) {
   const [whole, setWhole] = useState<Whole | null>(null);
   const [, error, load] = useAction(async () => setWhole(await read(id)));
   useEffect(() => void load(), []);
-  if (!whole) return error ? <Problem error={error} /> : <p class="soft">{common.loading}</p>;
-  return (
-    <div class="panels">
-      <Head title={whole.project.name || id} />
-      <Naming project={whole.project} onSaved={load} />
-      <Membership whole={whole} />
-    </div>
-  );
+  if (error) return <Problem error={error} />;
+  return whole ? <Edit whole={whole} onSaved={load} /> : <p class="soft">{common.loading}</p>;
 }
 
-function Naming({ project, onSaved }: { project: Project; onSaved: () => Promise<unknown> }) {
-  const [name, setName] = useState(project.name ?? "");
-  const [description, setDescription] = useState(project.description ?? "");
-  const [orchestration, setOrchestration] = useState(project.orchestration);
-  const [allowHostPrivileges, setAllowed] = useState(project.allowHostPrivileges);
-  const entered = { name: name.trim(), description, orchestration, allowHostPrivileges };
-  const [saved, setSaved] = useState(entered);
-  const changed = changedFields(saved, entered);
+const settingsOf = ({ name, description, orchestration, allowHostPrivileges }: Project) => ({
+  name: name ?? "",
+  description: description ?? "",
+  orchestration,
+  allowHostPrivileges,
+});
+type Settings = ReturnType<typeof settingsOf>;
+
+/** Only what was changed is kept and sent, so that it undoes nothing that others did meanwhile. */
+interface Edits extends Partial<Settings> {
+  readonly members?: { readonly first: readonly Wanted[]; readonly mine: readonly Wanted[] };
+}
+
+function Edit({ whole: { project, members }, onSaved }: { whole: Whole; onSaved: () => Promise<unknown> }) {
+  const draft = useDraft<Edits>(`environment/${project.id}`, {});
+  const [isSaved, setSaved] = useState(false);
+  const { members: edited, ...typed } = draft.value;
+  const value = { ...settingsOf(project), ...typed };
+  const changed = changedFields(settingsOf(project), { ...value, name: value.name.trim() });
+  const hasChanges = Object.keys(changed).length > 0;
+  const { setmembers, update } = project.actions;
   const [isAsked, error, run] = useAction(async () => {
-    await put(project.links["self"] ?? "", changed);
-    setSaved(entered);
+    // First, since owners may take their own role away.
+    if (hasChanges) await put(project.links["self"] ?? "", changed);
+    if (edited) {
+      const merged = withChanges(edited.first, edited.mine, (await read(project.id)).members, keyOf);
+      await post(setmembers ?? "", { members: merged });
+    }
     await Promise.all([readProjects(), onSaved()]);
+    draft.drop();
+    setSaved(true);
   });
-  const isChanged = Object.keys(changed).length > 0;
   const submit = (event: Event) => {
     event.preventDefault();
     void run();
   };
-  const mayChange = "update" in project.actions;
+  const changeMembers = (mine: readonly Wanted[]) =>
+    draft.change({ members: { first: edited?.first ?? members, mine } });
   return (
-    <form class="card stack" onSubmit={submit}>
-      <fieldset class="stack" disabled={!mayChange || !isAdmin()}>
-        <TextField label={common.name} name="name" error={error} value={name} onChange={setName} isRequired />
-      </fieldset>
-      <fieldset class="stack" disabled={!mayChange}>
-        <TextField label={common.description} value={description} onChange={setDescription} />
-        <OrchestrationChoice value={orchestration} onChange={setOrchestration} />
-      </fieldset>
-      <fieldset class="stack" disabled={!isAdmin()}>
-        <Flag label={words.privileges} hint={words.privilegesSay} value={allowHostPrivileges} onChange={setAllowed} />
-      </fieldset>
+    <form class="panels" onSubmit={submit}>
+      <Head title={project.name || project.id} />
+      <SettingsFields value={value} change={draft.change} error={error} mayChange={!!update} />
+      <Members value={edited?.mine ?? members} {...(setmembers && { onChange: changeMembers })} />
       <Problem error={error} />
-      {mayChange && (
+      {(update || setmembers) && (
         <div class="line">
-          <button class="button is-main" disabled={isAsked || !isChanged}>
+          <button class="button is-main" disabled={isAsked || !(hasChanges || edited)}>
             {isAsked ? common.asked : common.save}
           </button>
+          <span class="soft" role="status">
+            {hasChanges || edited ? words.unsaved : isSaved && words.saved}
+          </span>
         </div>
       )}
     </form>
   );
 }
 
-function Membership({ whole: { project, members } }: { whole: Whole }) {
-  const [chosen, setChosen] = useState(members);
-  const [saved, setSaved] = useState(members);
-  const { setmembers } = project.actions;
-  const save = async () => {
-    const current = (await read(project.id)).members;
-    const merged = withChanges(saved, chosen, current, keyOf);
-    await post(setmembers ?? "", { members: merged });
-    setChosen(merged);
-    setSaved(merged);
-  };
+interface SettingsProps {
+  readonly value: Settings;
+  readonly change: (patch: Partial<Settings>) => void;
+  readonly error: Error | null;
+  readonly mayChange: boolean;
+}
+
+function SettingsFields({ value, change, error, mayChange }: SettingsProps) {
+  const input = <K extends keyof Settings>(name: K) => ({
+    value: value[name],
+    onChange: (next: Settings[K]) => change({ [name]: next }),
+  });
   return (
-    <Members value={chosen} {...(setmembers && { onChange: setChosen })}>
-      {setmembers && (
-        <div class="line">
-          <ActionButton act={save} why={chosen === saved ? "" : null}>
-            {words.saveMembers}
-          </ActionButton>
-          {chosen === saved && saved !== members && <span class="soft">{words.saved}</span>}
-        </div>
-      )}
-    </Members>
+    <section class="card stack">
+      <fieldset class="stack" disabled={!mayChange || !isAdmin()}>
+        <TextField label={common.name} name="name" error={error} {...input("name")} isRequired />
+      </fieldset>
+      <fieldset class="stack" disabled={!mayChange}>
+        <TextField label={common.description} {...input("description")} />
+        <OrchestrationChoice {...input("orchestration")} />
+      </fieldset>
+      <fieldset class="stack" disabled={!isAdmin()}>
+        <Flag label={words.privileges} hint={words.privilegesSay} {...input("allowHostPrivileges")} />
+      </fieldset>
+    </section>
   );
 }
 
@@ -235,10 +259,9 @@ interface MembersProps {
   readonly value: readonly Wanted[];
   /** Without it, they can only be looked at. */
   readonly onChange?: (value: readonly Wanted[]) => void;
-  readonly children?: ComponentChildren;
 }
 
-function Members({ value, onChange, children }: MembersProps) {
+function Members({ value, onChange }: MembersProps) {
   const replace = (at: number, by: readonly Wanted[]) =>
     onChange?.([...value.slice(0, at), ...by, ...value.slice(at + 1)]);
   return (
@@ -269,7 +292,6 @@ function Members({ value, onChange, children }: MembersProps) {
       {onChange && (
         <Finder label={words.find} known={value} onFound={(who) => onChange([...value, wanted(who, "member")])} />
       )}
-      {children}
     </section>
   );
 }

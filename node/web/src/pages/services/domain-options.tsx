@@ -1,6 +1,6 @@
 /** The dialog for the options of one domain. */
 import { useState } from "preact/hooks";
-import { get, put } from "../../api/client.ts";
+import { ApiError, get, put } from "../../api/client.ts";
 import { changedFields } from "../../api/edits.ts";
 import type { Domain, Service } from "../../api/types.ts";
 import { entriesOf } from "../../launch/reach.tsx";
@@ -18,6 +18,7 @@ export const optionWords = speak(
     basicAuth: "Users",
     basicAuthHint: "NAME:HASH, one per line; empty: no login.",
     user: "New user",
+    noColon: "A user's name cannot have a colon: browsers would take the rest for the password.",
     password: "Password",
     rateLimit: "Requests per minute and visitor",
     redirect: "Redirect to",
@@ -34,6 +35,7 @@ export const optionWords = speak(
     basicAuth: "用户",
     basicAuthHint: "NAME:HASH，每行一个；不填则无需登录。",
     user: "新用户",
+    noColon: "用户名不能包含冒号：浏览器会把其后的内容当作密码。",
     password: "密码",
     rateLimit: "每位访客每分钟的请求数",
     redirect: "重定向到",
@@ -69,12 +71,14 @@ export function EditDomainOptions({ row, service, onClose }: { row: Domain; serv
   });
   const [value, setValue] = useState(first);
   const input = <K extends keyof typeof first>(name: K) => ({
+    name,
     label: words[name],
     value: value[name],
     onChange: (next: (typeof first)[K]) => setValue({ ...value, [name]: next }),
   });
   const act = async () => {
     const { user = "", password = "", ...changed } = changedFields(first, value);
+    if (user.includes(":")) throw new ApiError(422, "InvalidCharacters", words.noColon, "user");
     const fields = Object.entries(changed).map(([name, each]) => [
       name,
       Array.isArray(each) ? entriesOf(each) : each || null,

@@ -4,13 +4,14 @@ import { post } from "../../api/client.ts";
 import { isBuiltIn, mayHaveDomains } from "../../api/services.ts";
 import { withSession } from "../../api/session.ts";
 import type { Domain, Service } from "../../api/types.ts";
-import { store } from "../../context.ts";
+import { schemas, store } from "../../context.ts";
 import { ActionButton, Problem } from "../../parts/action.tsx";
 import { Message } from "../../parts/message.tsx";
 import { State } from "../../parts/state.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { formatTime, speak } from "../../words/index.ts";
+import { AddDomain, domainDialogWords, RemoveDomain } from "./domain-dialogs.tsx";
 import { EditDomainOptions, optionWords } from "./domain-options.tsx";
 import { ServiceLink } from "./service-links.tsx";
 
@@ -70,19 +71,33 @@ export function FirstDomain({ service }: { service: Service }) {
   );
 }
 
+/** The button that adds a domain, for those who may, and services that can have one. */
+export function AddDomainButton({ service }: { service: Service }) {
+  const [isAdding, setAdding] = useState(false);
+  const hasField = "domains" in (schemas.value?.get(service.type)?.resourceFields ?? {});
+  if (!hasField || !service.actions["update"] || isBuiltIn(service) || service.schedule) return null;
+  return (
+    <>
+      <ActionButton act={async () => setAdding(true)}>{domainDialogWords.add}</ActionButton>
+      {isAdding && <AddDomain service={service} onClose={() => setAdding(false)} />}
+    </>
+  );
+}
+
 /** Those of the built-in balancer are all that the environment has. */
 export function Domains({ service }: { service: Service }) {
   const isAll = isBuiltIn(service);
   const known = store.value;
   const rows = (isAll ? known?.rows("domains") : known?.where("domains", "serviceId", service.id)) ?? [];
   const [edited, setEdited] = useState<Domain | null>(null);
+  const [doomed, setDoomed] = useState<Domain | null>(null);
   const columns: readonly Column<Domain>[] = [
     { id: "name", head: words.domain, class: "main", by: (row) => row.url, cell: (row) => <DomainLink row={row} /> },
     { id: "state", head: common.state, cell: (row) => <State row={row} says /> },
     ...(isAll
       ? [{ id: "service", head: common.service, cell: (row: Domain) => <ServiceLink id={row.serviceId} stackId="" /> }]
       : []),
-    { id: "port", head: words.port, cell: (row) => row.port },
+    { id: "port", head: words.port, class: "nowrap", cell: (row) => row.port },
     { id: "certificate", head: words.certificate, cell: (row) => <CertificateState row={row} /> },
     {
       id: "options",
@@ -93,9 +108,14 @@ export function Domains({ service }: { service: Service }) {
             <p key={name}>{optionWords[name as keyof typeof optionWords]}</p>
           ))}
           {!isAll && row.source === "field" && service.actions["update"] && (
-            <ActionButton kind="link" act={async () => setEdited(row)}>
-              {common.edit}
-            </ActionButton>
+            <div class="line">
+              <ActionButton kind="link" act={async () => setEdited(row)}>
+                {common.edit}
+              </ActionButton>
+              <ActionButton kind="link" act={async () => setDoomed(row)}>
+                {domainDialogWords.remove}
+              </ActionButton>
+            </div>
           )}
         </>
       ),
@@ -112,6 +132,7 @@ export function Domains({ service }: { service: Service }) {
         </ul>
       )}
       <Table label={words.domains} name="domains-" rows={rows} columns={columns} keyOf={(row) => row.id} />
+      {doomed && <RemoveDomain row={doomed} service={service} onClose={() => setDoomed(null)} />}
       {edited && <EditDomainOptions row={edited} service={service} onClose={() => setEdited(null)} />}
     </div>
   );

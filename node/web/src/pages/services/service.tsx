@@ -36,7 +36,7 @@ import { speak } from "../../words/index.ts";
 import { Traffic } from "../balancers/balancer-traffic.tsx";
 import { Configuration, configWords } from "./service-config.tsx";
 import { Containers, Selected } from "./service-containers.tsx";
-import { Domains } from "./service-domains.tsx";
+import { AddDomainButton, Domains } from "./service-domains.tsx";
 import { Links } from "./service-links.tsx";
 import { hasRules, restart, ServiceMenu, servicePath, serviceWords } from "./service-menu.tsx";
 import { Placement, placementTitle } from "./service-placement.tsx";
@@ -178,6 +178,7 @@ function Head({ service }: { service: Service }) {
         {mayRestart && runsContainers(service) && !service.schedule && (
           <ActionButton act={() => restart(service)}>{serviceWords.restart}</ActionButton>
         )}
+        <AddDomainButton service={service} />
         {upgrade && runsContainers(service) && (
           <a
             class={openUpgrade(service) || isBalancer(service) ? "button" : "button is-main"}

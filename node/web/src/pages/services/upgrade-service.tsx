@@ -1,16 +1,17 @@
 /** Gives a service another image or other settings.  Says what changes, and what becomes of the old containers. */
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import { amountOf } from "../../api/numbers.ts";
 import { imageOf, isBalancer, openUpgrade, runsContainers } from "../../api/services.ts";
 import type { Service } from "../../api/types.ts";
 import { store } from "../../context.ts";
-import { type Changes, type Config, configOf, isSame } from "../../launch/form.ts";
+import { type Changes, type Config, configOf, isSame, rebased } from "../../launch/form.ts";
 import { whatIsMissing } from "../../launch/missing.ts";
 import { splitImage } from "../../launch/names.ts";
 import { Unit } from "../../launch/unit.tsx";
 import { AbandonData } from "../../parts/abandon-data.tsx";
 import { useAction } from "../../parts/action.tsx";
+import { Conflict, conflictWords } from "../../parts/conflict.tsx";
 import { Diff } from "../../parts/diff.tsx";
 import { useDraft } from "../../parts/draft.ts";
 import { TextField } from "../../parts/form.tsx";
@@ -74,7 +75,11 @@ const words = speak(
   },
 );
 
+type NamedConfig = Config & { name?: string };
+
 interface Draft {
+  /** The service's version when the first change was made. */
+  readonly base: { readonly number: number | null; readonly configs: readonly NamedConfig[] } | null;
   /** Of each container of a unit; the first is that of the service. */
   readonly changes: readonly Changes[];
   readonly batchSize: string;
@@ -84,7 +89,15 @@ interface Draft {
   readonly monitor: string;
 }
 
-const EMPTY: Draft = { changes: [], batchSize: "1", interval: "2", startFirst: false, rollBackAfter: "", monitor: "" };
+const EMPTY: Draft = {
+  base: null,
+  changes: [],
+  batchSize: "1",
+  interval: "2",
+  startFirst: false,
+  rollBackAfter: "",
+  monitor: "",
+};
 
 export default function UpgradeService({ params }: PageProps) {
   const type = store.value?.row("services", params["serviceId"])?.type ?? "service";
@@ -112,14 +125,25 @@ function Upgrade({ id }: { id: string }) {
 }
 
 /** Return the launchConfigs of a unit: the service's own, and those of its sidekicks. */
-function configsOf(service: Service): readonly (Config & { name?: string })[] {
+function configsOf(service: Service): readonly NamedConfig[] {
   return [service.launchConfig, ...(service.secondaryLaunchConfigs ?? [])] as unknown as readonly Config[];
 }
 
 /** For the comparison: the service's own fields, and below them those of its sidekicks by name. */
-function compared(configs: readonly (Config & { name?: string })[]): object {
-  const [own, ...sidekicks] = configs.map(({ imageUuid: image, type: _, ...rest }) => ({ image, ...rest }));
+function compared(configs: readonly NamedConfig[]): object {
+  const [own, ...sidekicks] = configs.map(({ imageUuid: image, type: _, version: _version, ...rest }) => ({
+    image,
+    ...rest,
+  }));
   return { ...own, ...Object.fromEntries(sidekicks.map(({ name, ...rest }) => [name, rest])) };
+}
+
+/** Return the draft's changes for the launchConfigs that the service has now, in which sidekicks may have moved. */
+function changesFor(current: readonly NamedConfig[], began: readonly NamedConfig[], changes: readonly Changes[]) {
+  return current.map((config) => {
+    const at = began.findIndex((each) => each.name === config.name);
+    return rebased(began[at] ?? config, changes[at] ?? {}, config);
+  });
 }
 
 const millis = (seconds: string): number | string => amountOf(seconds, 1000);
@@ -127,7 +151,11 @@ const millis = (seconds: string): number | string => amountOf(seconds, 1000);
 function Form({ service }: { service: Service }) {
   const draft = useDraft(`${service.accountId}/upgrade/${service.id}`, EMPTY);
   const { value, change } = draft;
-  const configs = configsOf(service);
+  const current = { number: service.launchVersion, configs: configsOf(service) };
+  const isOutdated = !!value.base && !isSame(compared(value.base.configs), compared(current.configs));
+  const base = (isOutdated && value.base) || current;
+  const { configs } = base;
+  const merge = () => change({ base: current, changes: changesFor(current.configs, configs, value.changes) });
   const wanted = configs.map((config, at) => configOf(config, value.changes[at] ?? {}));
   const [launchConfig, ...secondaryLaunchConfigs] = wanted;
   const [abandonData, setAbandonData] = useState<readonly string[]>([]);
@@ -135,6 +163,7 @@ function Form({ service }: { service: Service }) {
     const inServiceStrategy = {
       launchConfig,
       secondaryLaunchConfigs,
+      ifLaunchVersion: base.number,
       batchSize: amountOf(value.batchSize),
       intervalMillis: millis(value.interval),
       startFirst: value.startFirst,
@@ -146,7 +175,9 @@ function Form({ service }: { service: Service }) {
     draft.drop();
     go(servicePath(service));
   });
-  const error = action[1];
+  const [, error, , forgetError] = action;
+  // The difference says more than the refusal.
+  useEffect(forgetError, [isOutdated]);
   const previous = openUpgrade(service)?.inServiceStrategy?.previousLaunchConfig;
   const isSameAsNow = wanted.every((config, at) => isSame(config, configs[at]));
   const parts = configs.map((config, at) => ({
@@ -160,11 +191,12 @@ function Form({ service }: { service: Service }) {
       parent={{ href: servicePath(service), label: service.name ?? service.id }}
       verb={words.title}
       action={action}
-      why={isSameAsNow ? words.nothing : whatIsMissing(parts)}
+      why={isOutdated ? conflictWords.waits : isSameAsNow ? words.nothing : whatIsMissing(parts)}
       draft={draft}
       aside={
         <>
-          {!isSameAsNow && (
+          {isOutdated && <Conflict began={compared(configs)} now={compared(current.configs)} onMerge={merge} />}
+          {!isSameAsNow && !isOutdated && (
             <Diff before={compared(configs)} after={compared(wanted)} heads={[words.now, words.after]} />
           )}
           <TagNote old={imageOf(service.launchConfig)} now={String(launchConfig?.["imageUuid"] ?? "")} />
@@ -179,7 +211,7 @@ function Form({ service }: { service: Service }) {
       <Unit
         isFixed
         parts={parts}
-        onChange={(next) => change({ changes: next.map((each) => each.changes) })}
+        onChange={(next) => change({ base, changes: next.map((each) => each.changes) })}
         error={error}
       />
     </LongForm>
