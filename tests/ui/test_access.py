@@ -75,7 +75,8 @@ def log_in(page: Page, login: str = LOGIN) -> None:
 def expect_no_changes_offered(page: Page) -> None:
     # Until the page has read the rights it offers nothing at all.
     expect(page.get_by_role("navigation", name="Main menu")).to_have_attribute("aria-busy", "false")
-    expect(page.get_by_role("link", name="Admin")).to_have_attribute("href", "/settings/env")
+    expect(page.get_by_role("link", name="Admin")).to_have_count(0)
+    expect(page.get_by_role("link", name="Environments")).to_have_attribute("href", "/settings/env")
     for role in ("button", "link"):
         expect(page.get_by_role(role, name=re.compile("^Add"))).to_have_count(0)
 

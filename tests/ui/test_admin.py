@@ -121,8 +121,8 @@ def test_audit_log_shows_who_did_what(page: Page, cluster: LightCluster) -> None
     made = cluster.nodes[1].ask("POST", "/v1/projects/1a5/environments", {"name": "traced"}).body
     cluster.nodes[1].ask("DELETE", f"/v1/projects/1a5/environments/{made['id']}")
     page.goto(address_of(cluster.nodes[0], "/admin/audit-logs?filter=stack.create"))
-    page.get_by_role("row", name=f"stack create {made['id']} ").get_by_role("button", name="Details").click()
-    expect(page.get_by_role("dialog")).to_contain_text("traced")
+    page.get_by_role("row", name="stack create traced ").get_by_role("button", name="Details").click()
+    expect(page.get_by_role("dialog")).to_contain_text(f"traced {made['id']}")
 
 
 def test_cluster_page_tells_who_leads_and_checks_the_hosts(page: Page, cluster: LightCluster) -> None:
