@@ -227,10 +227,10 @@ def test_line_is_for_the_chosen_role(page: Page, cluster: LightCluster) -> None:
 def test_removed_host_keeps_its_name(page: Page, tmp_path: Path) -> None:
     with LightCluster(tmp_path, network=NETWORK) as cluster:
         first, second = cluster.found(), cluster.join()
-        wish = {"name": "last", "imageUuid": "docker:nginx", "requestedHostId": "1h2"}
-        container = first.ask("POST", "/v1/projects/1a5/containers", wish).body["id"]
-        eventually(lambda: first.ask("GET", f"/v1/containers/{container}").body["state"] == "running", "it runs")
-        assert run_node("leave", "--yes", "--lose-data", "--socket", str(second.run / "api.sock")).code == 0
+        assert run_node("leave", "--yes", "--socket", str(second.run / "api.sock")).code == 0
         eventually(lambda: first.ask("GET", "/v1/hosts/1h2").body["removed"], "h2 is removed")
-        page.goto(address_of(first, f"/env/1a5/infra/containers/{container}"))
-        expect(page.locator("dd").get_by_text("h2", exact=True)).to_be_visible()
+        task = {"id": "1vt1", "hostId": "1h2", "operation": "backup", "volumes": ["db"], "state": "active"}
+        tasks = {"data": [task | {"actions": {}}]}  # These nodes run no restic.
+        page.route(re.compile("/volumetasks"), lambda route: route.fulfill(json=tasks))
+        page.goto(address_of(first, "/env/1a5/infra/volumes"))
+        expect(page.get_by_role("row").filter(has_text="db")).to_contain_text("on h2")

@@ -26,7 +26,7 @@ POLL = 1.0
 SHOWN_SERVICES = 3
 """Most services that the table names for one entry."""
 _ID = re.compile(r"1[a-z]+[0-9]+|1s!.+")
-_MADE_BY = re.compile(r"key .* \(made by (.+)\)(?:, \d+ times)?")
+_MADE_BY = re.compile(r"key .{1,255} \(made by (.{1,255})\)(?:, \d{1,12} times)?")
 
 
 @dataclass(frozen=True, slots=True)
