@@ -34,6 +34,8 @@ UNAUDITED_TYPES = ("publish", "scripts", "userPreference")
 """The API resource types for which no request is logged."""
 UNAUDITED_ACTIONS = ("exportconfig", "images", "logs", "lookup", "plan", "planclone", "planrescue", "planvolumemoves")
 """Actions that change nothing, give no access and test no secret.  All others are logged."""
+MAX_MAKER = 128
+"""Most characters of the name of a key's maker.  The key's own name gives way to it."""
 
 _ID = re.compile(r"[\w.:!-]{1,100}\Z")
 
@@ -99,7 +101,7 @@ def entry_of(
     return AuditEntry(
         created=now,
         event=f"api.{UI_NAMES.get(definition.id, definition.id)}.{verb}",
-        who=name_caller(caller, state, host)[:MAX_WORD],
+        who=with_key_maker(name_caller(caller, state, host), caller, call.state if call else state),
         account_id=account_of_caller(caller),
         issuer_id=issuing_account(call.state if call else state, Issuer(key_id=caller.key_id)),
         auth_type=caller.auth_type if is_known else None,
@@ -183,7 +185,7 @@ def issuing_account(state: State, issuer: Issuer | None) -> int | None:
 
 
 def name_caller(caller: Caller, state: State, host: Host | None) -> str:
-    """Return a display name for the caller, such as `alice (key ci)`, `key ci (made by bob)` or `root on h1`.
+    """Return a display name for the caller, such as `alice (key ci)` or `root on h1`.
 
     `host` is the host that served the request.
     """
@@ -197,12 +199,17 @@ def name_caller(caller: Caller, state: State, host: Host | None) -> str:
         return f"git deployment {caller.deployment[1]} of {stack.name}"
     key = state.api_keys.get(caller.key_id or 0)
     shown = None if key is None else f"key {key.name or key.public}"
-    if caller.account_id is None and (issuer_id := issuing_account(state, Issuer(key_id=caller.key_id))) is not None:
-        return f"{shown} (made by {_name(state, issuer_id)})"
     if caller.account_id is None:
         return shown or "anonymous: access control is off"
     name = _name(state, caller.account_id)
     return name if shown is None else f"{name} ({shown})"
+
+
+def with_key_maker(who: str, caller: Caller, state: State) -> str:
+    """Return the caller's name `who` for an audit entry: for an environment's key, `key ci (made by bob)`."""
+    issuer_id = issuing_account(state, Issuer(key_id=caller.key_id)) if caller.account_id is None else None
+    maker = "" if issuer_id is None else f" (made by {_name(state, issuer_id)[:MAX_MAKER]})"
+    return who[: MAX_WORD - len(maker)] + maker
 
 
 def _name(state: State, account_id: int | None) -> str:

@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from node.api.audit.entries import account_of_caller, is_audited_status, issuing_account
+from node.api.audit.entries import account_of_caller, is_audited_status, issuing_account, with_key_maker
 from node.api.calls import browser
 from node.api.calls.context import Scope, role_of, scope_of, urls_of
 from node.api.sockets import http_heads
@@ -26,7 +26,6 @@ from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Request, Response
 from node.model import AuditEntry, Host, Issuer, State
 from node.state.confinement import needs_privileges
-from node.state.tables.audit import MAX_WORD
 from protocol.ids import NodeId
 
 MAX_NAMED_HOSTS = 3
@@ -288,7 +287,7 @@ def entry_of(proxied: ProxiedRequest, status: int, state: State, now: int) -> Au
     return AuditEntry(
         created=now,
         event=f"api.{target.name}.{'connect' if proxied.upgrade else _VERBS.get(request.method, 'update')}",
-        who=proxied.who[:MAX_WORD],
+        who=with_key_maker(proxied.who, proxied.caller, state),
         account_id=account_of_caller(proxied.caller),
         issuer_id=issuing_account(state, Issuer(key_id=proxied.caller.key_id)),
         auth_type=proxied.caller.auth_type,
