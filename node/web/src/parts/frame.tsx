@@ -60,6 +60,8 @@ export function Frame({ children }: { children: ComponentChildren }) {
   const open =
     shown.find((section) => section.entries.some(isOpen)) ??
     shown.find(({ folder }) => folder && place.value.path.startsWith(inEnvironment(`${folder}/`)));
+  const [isChanging, setChanging] = useState(false);
+  const accountId = me.value?.accountId;
   const entries = useRef<HTMLElement>(null);
   // On a narrow screen, the open entry may be beyond the edge.
   useEffect(() => {
@@ -81,7 +83,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
           <Sections shown={shown} open={open} />
           <div class="push">
             {projectId.value && <FindAndHelp />}
-            <Account />
+            <Account onChangePassword={() => setChanging(true)} />
             <View />
           </div>
         </div>
@@ -102,6 +104,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
         {children}
       </main>
       <Palette />
+      {isChanging && accountId && <ChangePassword accountId={accountId} onClose={() => setChanging(false)} />}
     </>
   );
 }
@@ -191,23 +194,19 @@ function Environments() {
   );
 }
 
-function Account() {
-  const [isChanging, setChanging] = useState(false);
+function Account({ onChangePassword }: { onChangePassword: () => void }) {
   const known = me.value;
   if (!known?.accountId) return null;
   const ofLocal = [
-    { label: words.changePassword, act: () => setChanging(true) },
+    { label: words.changePassword, act: onChangePassword },
     { label: words.secondFactor, isLocal: true, act: () => go("/account/second-factor") },
   ];
   const items = [...(known.identities?.[1] ? [] : ofLocal), { label: words.logOut, isLocal: true, act: logOut }];
   return (
-    <>
-      <Menu label={`${words.account}: ${known.user}`} items={items} class="bar-button">
-        <span class="clip">{known.user}</span>
-        <Icon of={ChevronDown} />
-      </Menu>
-      {isChanging && <ChangePassword accountId={known.accountId} onClose={() => setChanging(false)} />}
-    </>
+    <Menu label={`${words.account}: ${known.user}`} items={items} class="bar-button">
+      <span class="clip">{known.user}</span>
+      <Icon of={ChevronDown} />
+    </Menu>
   );
 }
 
