@@ -17,8 +17,8 @@ import {
 import { Problem } from "./parts/action.tsx";
 import { Frame } from "./parts/frame.tsx";
 import { Login } from "./parts/login.tsx";
-import { RemedyWindow } from "./parts/remedy-window.tsx";
 import { FailedLogout, logoutFailure } from "./parts/logout.tsx";
+import { RemedyWindow } from "./parts/remedy-window.tsx";
 import { go, matchPath, type PageProps, type Params, place, shownPath } from "./router.ts";
 import { FIRST_PAGES, routes } from "./routes.ts";
 import { common } from "./words/common.ts";

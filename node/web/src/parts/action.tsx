@@ -23,8 +23,9 @@ export const actionWords = speak(
 
 /** Say what went wrong, and what to do. */
 export function Problem({ error }: { error: Error | null }) {
-  if (error === null || isShownAtField(error)) return null;
+  if (error === null) return null;
   const api = error instanceof ApiError ? error : null;
+  if (isShownAtField(error)) return api && <Remedies of={api.remedies} />;
   return (
     <div class="problem" role="alert">
       <p>
