@@ -36,6 +36,7 @@ from node.state.rules.backups import (
     read_schedule,
     without_inherited,
 )
+from node.state.rules.bounds import MAX_VALUES
 from node.state.rules.configs import MAX_SCALE
 from node.state.rules.options import is_alias
 
@@ -396,7 +397,10 @@ def _read_environment(entry: ServiceEntry) -> None:
                 own=found,
                 earlier=from_files,
             )
-    entry.launch["environment"] = from_files | found
+    variables = entry.launch["environment"] = from_files | found
+    if len(variables) > MAX_VALUES:
+        problem = f"a service has at most {MAX_VALUES} variables, got {len(variables)}: put long lists into a file"
+        raise entry.raw["environment" if len(found) > len(from_files) else "env_file"].error(problem)
 
 
 def _warn_of_templates(entry: ServiceEntry) -> None:

@@ -15,6 +15,7 @@ from node.cli.output import clean
 from node.compose.beside import is_relative_volume, relative_volumes
 from node.compose.plan import PlanEntry
 from node.compose.project import Project, named_volumes
+from node.lists import abbreviate
 from node.model import LaunchConfig, ServiceConfig
 from node.model.images import split_image
 from node.model.local_images import is_local
@@ -31,7 +32,7 @@ def offer_rename(project: Project, stack: RemoteStack, report: Report, *, only_w
     if stack.row or not project.is_named_after_folder or not (twins := _find_twins(project, stack)):
         return False
     new, old = project.name, twins[0]["name"] if len(twins) == 1 else "OLD"
-    names = " and ".join(each["name"] for each in twins)
+    names = abbreviate([each["name"] for each in twins], 5)
     what = f"the new stack {new} equals {names}, and would start without that data"
     ways = (
         f"if the folder was renamed, run `node stack rename {old} {new}`, or keep the name with `-p {old}`;"

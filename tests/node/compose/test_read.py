@@ -171,6 +171,12 @@ def test_optional_env_file_is_missing_where_there_are_no_files() -> None:
     assert read(text, read_file=None).services["a"].config.launch.environment == {}
 
 
+def test_too_many_variables_are_refused_with_their_place_and_the_limit() -> None:
+    text = "services:\n  a:\n    image: a\n    environment:\n" + "".join(f"      V{n}: a\n" for n in range(4097))
+    with pytest.raises(ComposeError, match=r":5:7: environment: a service has at most 4096 variables, got 4097"):
+        read(text)
+
+
 def test_variables_of_the_shell_count_most_and_those_of_the_stack_least() -> None:
     text = "a: {image: $A-$B-$C}\n# file: .env\nA=file\nB=file"
     project = read(text, variables={"A": "shell"}, stack_variables=lambda name: dict.fromkeys("ABC", name))
