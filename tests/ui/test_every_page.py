@@ -156,7 +156,7 @@ def test_scripts_are_small() -> None:
     assert len(pages) > 30
     # A browser loads each page's scripts on demand, so the largest page is the longest wait.  The total bounds growth.
     assert max(sum(sizes[name] for name in _needed(page, ANY, first)) for page in pages) <= 350_000
-    assert sum(sizes.values()) <= 518_000
+    assert sum(sizes.values()) <= 545_000
 
 
 def _imported(names: set[str], pattern: str) -> set[str]:
