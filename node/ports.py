@@ -1,7 +1,7 @@
-"""The ports (as in ports and adapters) between pure code and I/O: the container engine and the replicated state.
+"""The ports (as in ports and adapters) between pure code and I/O: the container engine.
 
 They are Protocols, defined here with the records that they exchange. Each has an in-memory implementation, and one
-contract test that runs on both.
+contract test that runs on both. The others are in node.replica_ports and node.volume_ports.
 
 `external_id` is Docker's id of a container, and `uuid` Corral's. A *launch config* is the user's container settings. A
 *build* is the exact image (id or digest) that a tag stands for. A *move* migrates volumes to another host.
@@ -14,12 +14,10 @@ from typing import Any, Literal, NamedTuple, Protocol
 
 import msgspec
 
-from node.commands import AnyCommand
-from node.model import Done, EngineHealth, ImageBuild, LaunchConfig, PortBinding, SecretMount, State
+from node.model import EngineHealth, ImageBuild, LaunchConfig, PortBinding, SecretMount
 from node.model.file_trees import FileNotice
 from node.model.local_images import BuildOptions, HostImages, LocalImage, Secrets
 from node.volume_ports import Pool, VolumeCopier
-from protocol.ids import Index, NodeId, Term
 
 USES_LABEL = "io.corral.uses"
 """Label with the engine ids of the containers whose volumes or network a container uses."""
@@ -632,117 +630,6 @@ class StreamingEngine(Engine, Protocol):
 
     def reach(self, address: str, port: int) -> AbstractAsyncContextManager[Connection]:
         """Connect to a port of a container of this host, by its overlay address."""
-
-
-class FollowerView(msgspec.Struct, frozen=True, kw_only=True):
-    """A leader's view of another member of its Raft group."""
-
-    match: Index
-    """The last entry that the member is known to have."""
-    state: str
-    """How the leader sends the log to this member: `probe`, `replicate` or `snapshot`."""
-    heard_ago: float
-    """Seconds since the leader last heard from the member."""
-    is_caught_up: bool
-
-
-class ConsensusView(msgspec.Struct, frozen=True, kw_only=True):
-    """This node's view of its Raft group."""
-
-    node: NodeId
-    role: str
-    term: Term
-    leader: NodeId | None
-    voters: tuple[NodeId, ...]
-    learners: tuple[NodeId, ...]
-    commit_index: Index
-    applied_index: Index
-    last_index: Index
-    stale_since: int | None
-    """When the last leader was lost, in milliseconds since the epoch; None while there is a leader."""
-    snapshot_index: Index = Index(0)
-    snapshot_at: int | None = None
-    """When this process has last saved or received a snapshot, if it has."""
-
-
-class MemberView(msgspec.Struct, frozen=True, kw_only=True):
-    """What gossip knows about a node."""
-
-    node: NodeId
-    name: str
-    address: str
-    peer_port: int
-    api_port: int
-    status: Literal["alive", "suspect", "dead", "left"]
-    version: str
-    feature_level: int = 0
-    """The highest feature level (version of the cluster's commands) that its release supports."""
-    problem: str = ""
-    """The problem code that the node reports (see node.plan.host.problems); empty if there is none."""
-    has_worker_certificate: bool = False
-
-
-class Unavailable(Exception):
-    """No leader accepted the command in time; the text says why, `retry_after` (seconds) when to try again."""
-
-    def __init__(self, message: str, retry_after: float = 1.0) -> None:
-        super().__init__(message)
-        self.retry_after = retry_after
-
-
-class OutcomeUnknown(Unavailable):
-    """A change was sent but not confirmed.  It may have happened or may still happen, so it must not be repeated."""
-
-
-class HasState(Protocol):
-    """Read-only access to a replica's state."""
-
-    @property
-    def state(self) -> State: ...
-
-
-class Replica(Protocol):
-    """The local copy of the state, and the way to change it."""
-
-    @property
-    def state(self) -> State:
-        """The state as applied on this node: an immutable value, replaced by each change."""
-
-    @property
-    def stored_state(self) -> State:
-        """The same state as the log has it, with its private texts sealed (node.state.texts)."""
-
-    @property
-    def applied_index(self) -> Index:
-        """The last log entry that `state` includes."""
-
-    @property
-    def consensus(self) -> ConsensusView: ...
-
-    def followers(self) -> Mapping[NodeId, FollowerView]:
-        """Return the replication status of the other members, if this node is the leader. Slow in a large cluster."""
-
-    @property
-    def stale_since(self) -> int | None:
-        """Shortcut for `consensus.stale_since`, which each API response includes."""
-
-    @property
-    def workers(self) -> Mapping[NodeId, int]:
-        """The id of each worker's environment."""
-        ...
-
-    @property
-    def members(self) -> Mapping[NodeId, MemberView]: ...
-
-    async def submit(self, command: AnyCommand, *, timeout: float = 10.0) -> Done:
-        """Submit a command, and wait until this node has applied it.
-
-        Raises RefusedError if the state refuses it, and Unavailable if no leader accepted it in time.  After
-        OutcomeUnknown it may still take effect; a command with the same proposal id is applied only once.
-        """
-
-    async def wait_changed(self, since: State) -> State:
-        """Wait until the state differs from `since`, and return the newest state."""
 
 
 class OrchestratorError(Exception):

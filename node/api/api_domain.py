@@ -25,7 +25,7 @@ from node.http.server.messages import HttpLimits, Request, Response
 from node.http.server.routing import Routes
 from node.http.server.server import ConnectionPool
 from node.model import Container, host_of_node
-from node.ports import HasState
+from node.replica_ports import HasState
 from node.state.traffic.domains import api_domains, is_built_in_balancer
 from protocol.ids import NodeId
 

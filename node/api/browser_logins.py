@@ -41,7 +41,7 @@ from node.auth.throttle import RateLimit
 from node.http.server.errors import ApiError, http_error
 from node.http.server.messages import Request, Response
 from node.model import AuditEntry, LoginProvider, RefusedError
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.state.site_access import active_provider
 from node.state.tables.audit import LOGIN, MAX_WORD
 

@@ -16,16 +16,16 @@ from node.http.server.errors import ApiError
 from node.model import Host, ServiceConfig
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
-from node.state.resources.volumes import (
+from node.state.rules.affinity import pinned_host
+from node.state.rules.privileges import ANONYMOUS_VOLUME
+from node.state.units import launches_of
+from node.state.volumes.databases import is_known_server
+from node.state.volumes.mounts import (
     comparable_name,
     is_folder,
     may_lose_data,
     sources_of,
 )
-from node.state.rules.affinity import pinned_host
-from node.state.rules.databases import is_known_server
-from node.state.rules.privileges import ANONYMOUS_VOLUME
-from node.state.units import launches_of
 
 IGNORE_COMPOSE = "ignoreCompose"
 """The query parameter that exempts containers, but no silent host: names between commas, or `true` to adopt all."""

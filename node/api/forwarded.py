@@ -17,7 +17,7 @@ from node.peers.rpc import PeerCaller
 from node.peers.stream_ends import StreamClosed, StreamEnd, receive_into, send_from
 from node.peers.stream_messages import ApiEntrance, Ended, ReachApi
 from node.peers.streams import StreamFailed
-from node.ports import HasState
+from node.replica_ports import HasState
 
 LIMITS = HttpLimits(connections=512, connections_per_network=256, sockets=1024, sockets_per_client=512)
 MAX_FORWARDED = 2048

@@ -23,7 +23,7 @@ from node.peers.outbox import NETWORK_ERRORS
 from node.peers.stream_ends import StreamClosed, StreamEnd, receive_into, send_from
 from node.peers.stream_messages import ApiEntrance, Input, ReachApi
 from node.peers.streams import StreamFailed, Streams
-from node.ports import Replica
+from node.replica_ports import Replica
 
 MAX_TRIED = 3
 """Maximum number of managers that are tried for one connection."""

@@ -21,7 +21,8 @@ from node.membership.local_identity import LocalIdentity
 from node.membership.recovery import Recoverer
 from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, RefusedError, host_of_node
 from node.plan.host.secret_keys import would_lose_secrets
-from node.ports import EngineError, OutcomeUnknown, Unavailable
+from node.ports import EngineError
+from node.replica_ports import OutcomeUnknown, Unavailable
 from node.state.host_removal import host_removal
 from node.state.tables.audit import LEAVE
 from node.store.identity import seeds_with

@@ -13,10 +13,10 @@ from node.api.calls.call import Call
 from node.http.server.errors import ApiError
 from node.model import LaunchConfig, State
 from node.runtime.checkpoints import with_checkpoints
-from node.state.resources.volumes import MAX_NAME, is_folder
 from node.state.rules.bounds import MAX_VOLUMES
 from node.state.rules.engine import required_sources
 from node.state.units import launches_of
+from node.state.volumes.mounts import MAX_NAME, is_folder
 
 
 async def check_required_volumes(call: Call, command: c.AnyCommand, *, is_privileged: bool) -> None:

@@ -60,7 +60,7 @@ from node.http.server.websocket import SocketServer
 from node.installation import archives
 from node.membership.join_script import script
 from node.model import RefusedError, host_of_node
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.checkpoints import off_loop
 
 READ_TIMEOUT = 5.0

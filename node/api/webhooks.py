@@ -21,7 +21,7 @@ from node.commands import RedeployStack
 from node.http.server.errors import JSON, ApiError, unavailable_error
 from node.http.server.messages import Request, Response
 from node.model import AuditEntry, RefusedError
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.state.tables.redeploys import is_requested, next_number
 
 READ_TIMEOUT = 5.0

@@ -26,7 +26,7 @@ from node.peers.link import LinkHooks, Streamer
 from node.plan.host.problems import ProblemNotice
 from node.plan.host.recovery import explain_given_up, explain_removed, given_up_alarms
 from node.plan.host.waking import Topic
-from node.ports import ConsensusView
+from node.replica_ports import ConsensusView
 from node.store.identity import DataFolder, Identity
 from node.store.recovery_logs import back_up_log
 from protocol.ids import Incarnation, NodeId

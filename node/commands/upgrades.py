@@ -44,7 +44,7 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     monitor_ms: int = 0
     """How long the new containers of each batch must keep running before the upgrade continues."""
     abandon_data: tuple[str, ...] = ()
-    """The data that the user gives up, by name: the new containers may lack only this (node.state.rules.kept_data)."""
+    """The data that the user gives up, by name: new containers may lack only this (node.state.volumes.kept_data)."""
     skip_dependencies: tuple[str, ...] = ()
     """Names in `depends_on` that this upgrade does not wait for."""
     keeps_primary: bool = False

@@ -17,9 +17,9 @@ import msgspec
 from node.compose.project import Project, named_volumes, with_launches
 from node.model import LaunchConfig, SecretMount, ServiceConfig
 from node.model.folder_archives import ArchiveEntry, write_archive
-from node.state.resources.volumes import is_folder, is_within
 from node.state.rules.engine import NO_CREATE
 from node.state.units import launches_of, resolve_sidekick_name
+from node.state.volumes.mounts import is_folder, is_within
 
 SECRET_NAME = re.compile(r"([a-z0-9-]+)\.(?:copy|seed|files)\.[\w.-]*\.[0-9a-f]{8}")
 """Matches the names of the secrets that carry a project's files; group 1 is the stack."""

@@ -14,7 +14,6 @@ from node.compose.beside import FILE_NAME
 from node.compose.project import ComposeService, NamedLink, NamedRule, Project
 from node.model import ExternalTarget, LaunchConfig, ServiceConfig, Sidekick
 from node.state.jobs import launch_of_run
-from node.state.resources.volumes import is_folder, is_system_path, is_within, mounts_with_targets, writable_sources
 from node.state.rules.affinity import RULE_PREFIX
 from node.state.rules.backups import backup_labels
 from node.state.rules.engine import without_no_create
@@ -26,6 +25,7 @@ from node.state.traffic.listeners import listeners_of
 from node.state.traffic.selectors import matches, parse_selector
 from node.state.traffic.traefik import read_labels
 from node.state.units import launches_of
+from node.state.volumes.mounts import is_folder, is_system_path, is_within, mounts_with_targets, writable_sources
 
 _COPIED = ("kind", "name", "description", "scale", "metadata", "retain_ip", "depends_on", "has_vip")
 """The fields of a service that a clone gets unchanged. A new field is left out until it is listed here."""

@@ -11,11 +11,11 @@ import msgspec
 from node.compose.project import HASH, ComposeService
 from node.compose.write import FIELDS_WITHOUT_KEY, domain_entry, launch_keys, rancher_keys, routing_keys, schedule_keys
 from node.model import LaunchConfig, ServiceConfig, ServiceNetwork
-from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
 from node.state.rules.backups import backup_labels, own_settings, without_backup_labels
 from node.state.rules.engine import without_no_create
 from node.state.service_kinds import has_no_image
+from node.state.service_ports import keep_public_ports
 from node.state.traffic.domains import without_hashes
 
 Effect = Literal["upgrade", "update", "scale", "links", "route", "share", "recreate"]

@@ -14,8 +14,8 @@ import msgspec
 
 from node.compose.project import HASH, selector_labels
 from node.model import LaunchConfig, ServiceConfig, Sidekick
+from node.state.resources.published import parse_port
 from node.state.rules.engine import without_no_create
-from node.state.rules.published import parse_port
 from node.state.service_kinds import KINDS
 
 _UNHASHED = frozenset({HASH, "links", "scale", "selector_container", "selector_link", "environment_id"})

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from node.model import ServiceConfig
 from node.state.resources.ports import LAST_PORT
+from node.state.resources.published import PortSpec, wanted_ports
 from node.state.rules.affinity import allows_host
-from node.state.rules.published import PortSpec, wanted_ports
 from node.state.units import launches_of
 
 _FIRST_PROPOSED_PORT = 8000

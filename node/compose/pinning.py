@@ -18,9 +18,9 @@ from node.compose.keys import read_keys
 from node.compose.project import Project, with_launches
 from node.model import LaunchConfig, ServiceConfig
 from node.model.standbys import MAX_STANDBY_SECONDS, MIN_STANDBY_SECONDS
-from node.state.resources.volumes import local_folders, sources_of
 from node.state.rules.affinity import is_global, pinned_host, pinned_to
 from node.state.units import launches_of
+from node.state.volumes.mounts import local_folders, sources_of
 
 
 def with_settings(project: Project, documents: Iterable[Mapping[str, Value]]) -> Project:

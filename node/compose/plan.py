@@ -20,21 +20,21 @@ from node.compose.kept_domains import describe_kept_domains
 from node.compose.project import HASH, ComposeService, Project
 from node.lists import abbreviate
 from node.model import STEADY_MS, LaunchConfig, PortBinding, ServiceConfig
+from node.state.clashes import can_start_first
 from node.state.jobs import runs_once
-from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volumes import MOVE_LABEL, is_folder, mounts_with_targets
-from node.state.rules.clashes import can_start_first
-from node.state.rules.databases import is_known_server
+from node.state.resources.published import PortSpec, mapping_text
 from node.state.rules.domains import route_of
-from node.state.rules.kept_data import MAX_NAMED, abandoned_data, data_name, lacking_consent
 from node.state.rules.networks import is_internal_only
-from node.state.rules.postgres_versions import POSTGRES_ADVICE, why_data_is_unreadable
-from node.state.rules.published import PortSpec, mapping_text
-from node.state.rules.single_writer import VOLUMES_LABEL, why_old_stops_first
 from node.state.service_kinds import runs_containers
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, DomainSource, lifted_restrictions
 from node.state.traffic.traefik import is_traefik
 from node.state.units import launches_of
+from node.state.volumes.databases import is_known_server
+from node.state.volumes.kept_data import MAX_NAMED, abandoned_data, data_name, lacking_consent
+from node.state.volumes.mounts import MOVE_LABEL, is_folder, mounts_with_targets
+from node.state.volumes.postgres_versions import POSTGRES_ADVICE, why_data_is_unreadable
+from node.state.volumes.single_writer import VOLUMES_LABEL, why_old_stops_first
+from node.state.volumes.slots import inherits_volume
 
 Step = Literal["create", "share", "update", "upgrade", "scale", "link", "route", "confirm", "start", "remove"]
 """One operation of a plan, on a service or a secret.

@@ -11,8 +11,8 @@ import msgspec
 from node.compose.project import ComposeService, Project
 from node.model import LaunchConfig
 from node.state.jobs import runs_once
-from node.state.resources.inherited_mounts import effective_launches
-from node.state.rules.single_writer import has_data_per_host, written_sources
+from node.state.volumes.inherited_mounts import effective_launches
+from node.state.volumes.single_writer import has_data_per_host, written_sources
 
 
 def with_shared_volumes(project: Project) -> Project:

@@ -38,9 +38,10 @@ from node.compose.traffic import (
     read_external,
 )
 from node.model import LaunchConfig, RefusedError, ServiceConfig, ServiceKind, ServiceNetwork, Sidekick, UpgradePace
+from node.state.clashes import check_start_first, find_shared_port
 from node.state.jobs import START_ONCE
+from node.state.resources.published import check_dns_port, check_metadata_address, port_text
 from node.state.rules.backups import without_backup_labels
-from node.state.rules.clashes import check_start_first, find_shared_port
 from node.state.rules.configs import (
     check_image_name,
     check_labels,
@@ -50,16 +51,15 @@ from node.state.rules.configs import (
     check_scale,
 )
 from node.state.rules.engine import check_for_engine
-from node.state.rules.published import check_dns_port, check_metadata_address, port_text
 from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.secret_references import UnsupportedReferenceError, check_references
-from node.state.rules.single_writer import check_writers
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.tables.secret_files import check_mounts
 from node.state.tables.upgrades import check_pace
 from node.state.traffic.balancers import balancer_launch, check_link_rules, check_listeners
 from node.state.traffic.traefik import is_traefik, read_labels
 from node.state.units import MAX_SIDEKICKS, START_AFTER_LABEL, check_unit, launches_of
+from node.state.volumes.single_writer import check_writers
 
 CONDITIONS = {"service_started": "started", "service_healthy": "healthy", "service_completed_successfully": "completed"}
 """Maps each `depends_on` condition of the Compose specification to Corral's name for it."""

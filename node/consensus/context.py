@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from node.consensus.ports import Transport
 from node.consensus.state_machine import StateMachine
 from node.model import Host, State
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from protocol.ids import NodeId
 from protocol.raft.core import Raft
 from protocol.roles import Workers

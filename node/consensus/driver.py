@@ -43,7 +43,8 @@ from node.parts import Part
 from node.peers.rpc import RpcHandler
 from node.plan.barrier import are_changes_paused, explain_pause, is_before_barrier, may_propose
 from node.plan.host.problems import Problem
-from node.ports import MemberView, Offload, Unavailable
+from node.ports import Offload
+from node.replica_ports import MemberView, Unavailable
 from node.runtime.alarm import DeadlineTimer
 from node.runtime.error_groups import first_error
 from node.runtime.failpoints import failpoint

@@ -13,7 +13,8 @@ from node.consensus.leadership_transfer import TRANSFER, LeadershipTransfer
 from node.consensus.read_index import READ_INDEX, ReadIndex
 from node.consensus.state_check import DIGEST, StateCheck
 from node.model import State, host_of_node
-from node.ports import ConsensusView, FollowerView, Offload
+from node.ports import Offload
+from node.replica_ports import ConsensusView, FollowerView
 from protocol.ids import Index, NodeId
 from protocol.raft.core import Raft
 from protocol.raft.vocabulary import ConfigChanged, LeaderChanged, LogLost, Output

@@ -29,7 +29,7 @@ from node.plan.leader.members import drained_nodes, plan_members
 from node.plan.leader.quotas.limits import commands_within_quota
 from node.plan.leader.rounds import ClusterView, Planner, Round
 from node.plan.leader.self_upgrade import plan_cluster_upgrade
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.plans import plan_number

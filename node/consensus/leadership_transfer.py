@@ -11,7 +11,7 @@ import trio
 from node.consensus.context import ConsensusContext
 from node.model import RefusedError
 from node.peers.rpc import BYTES, PeerCaller, Rpc, RpcError, msgpack_codec
-from node.ports import OutcomeUnknown, Unavailable
+from node.replica_ports import OutcomeUnknown, Unavailable
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.messages import Kind, TransferReply

@@ -14,7 +14,7 @@ from node.consensus.ports import StateListener
 from node.consensus.snapshots import Snapshots
 from node.consensus.state_machine import StateMachine
 from node.model import Host, State
-from node.ports import ConsensusView, FollowerView, MemberView, Unavailable
+from node.replica_ports import ConsensusView, FollowerView, MemberView, Unavailable
 from protocol.ids import Index, NodeId
 from protocol.raft.core import Raft
 from protocol.raft.messages import Entry
@@ -23,7 +23,7 @@ from protocol.roles import Workers
 
 
 class LocalReplica:
-    """Read-only access to this node's state and Raft status; implements the read side of node.ports.Replica."""
+    """Read-only access to this node's state and Raft status; implements the read side of node.replica_ports.Replica."""
 
     _machine: StateMachine
     _context: ConsensusContext

@@ -8,7 +8,7 @@ from node.config import FEATURE_LEVEL
 from node.consensus.context import ConsensusContext
 from node.consensus.ports import StoreFailedError
 from node.consensus.snapshots import Snapshots
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol.raft.vocabulary import SavedState, Snapshot
 
 BackUpLog = Callable[[str, SavedState, Snapshot], None]

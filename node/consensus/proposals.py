@@ -24,7 +24,7 @@ from node.model import Done, Refused, RefusedError, Result, State
 from node.peers.rpc import PeerCaller, RpcError
 from node.plan.authorization import authorize_command
 from node.plan.barrier import is_before_barrier
-from node.ports import OutcomeUnknown, Unavailable
+from node.replica_ports import OutcomeUnknown, Unavailable
 from node.runtime.logs import describe_error
 from node.sizes import render_size
 from node.state.apply import FAULTY, TOO_OLD, is_sweeping

@@ -11,7 +11,7 @@ import trio
 
 from node.consensus.context import ConsensusContext
 from node.peers.rpc import EMPTY, Codec, PeerCaller, Rpc, RpcError
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind, decode_index, encode_index
 from protocol.raft.core import Raft

@@ -17,9 +17,9 @@ from node.engine.secret_folder import SecretFolder
 from node.model import DeviceRequest
 from node.plan.host.spec import UUID_LABEL
 from node.ports import ContainerSpec, EngineError
-from node.state.resources.slot_volumes import untracked_volume_error
-from node.state.rules.databases import database_kind
 from node.state.rules.engine import OPEN_SYSTEM_PATHS
+from node.state.volumes.databases import database_kind
+from node.state.volumes.slots import untracked_volume_error
 
 MIN_CPU_SHARES, MAX_CPU_SHARES = 2, 262_144
 """The range of CPU shares that Linux accepts; outside it, runc fails to start the container."""

@@ -18,7 +18,7 @@ from node.installation.container import on_host
 from node.model.file_trees import RECORD_NAME
 from node.ports import DataFacts
 from node.runtime.untrusted_files import open_regular
-from node.state.resources.volumes import is_folder
+from node.state.volumes.mounts import is_folder
 lazy from node.engine.tree_sync import CHUNK_BYTES, FileVersion, SyncRecord, read_record
 
 MAX_ENTRIES = 1000

@@ -24,8 +24,14 @@ from node.engine.processes import ContainerProcess, find_processes
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import on_host
 from node.ports import ComposeContainer, ForeignWriter
-from node.state.resources.volumes import MAX_TRACKED_MOUNTS, is_folder, is_within
-from node.state.rules.databases import SERVER_PROGRAMS, database_kind, find_data_directory, locate_in_mounts, server_in
+from node.state.volumes.databases import (
+    SERVER_PROGRAMS,
+    database_kind,
+    find_data_directory,
+    locate_in_mounts,
+    server_in,
+)
+from node.state.volumes.mounts import MAX_TRACKED_MOUNTS, is_folder, is_within
 
 
 def list_compose_containers(client: docker.APIClient) -> list[ComposeContainer]:

@@ -22,7 +22,7 @@ from node.ports import (
     EngineError,
 )
 from node.runtime.untrusted_files import read_head
-from node.state.resources.slot_volumes import limit_anonymous_volumes
+from node.state.volumes.slots import limit_anonymous_volumes
 
 NAME_LABEL = "io.rancher.container.name"
 MAX_HEALTH_OUTPUT = 200

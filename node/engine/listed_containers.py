@@ -8,7 +8,7 @@ from posixpath import normpath
 from typing import Any
 
 from node.plan.host.spec import CLUSTER_LABEL
-from node.state.resources.volumes import is_folder, is_system_path
+from node.state.volumes.mounts import is_folder, is_system_path
 
 COMPOSE_PREFIX = "com.docker.compose."
 """The prefix of the labels that Docker Compose gives its containers."""

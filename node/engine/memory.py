@@ -53,8 +53,8 @@ from node.ports import (
     address_taken_message,
 )
 from node.state.jobs import runs_once
-from node.state.resources.slot_volumes import limit_anonymous_volumes, untracked_volume_error
-from node.state.resources.volumes import is_folder, mounts_with_targets
+from node.state.volumes.mounts import is_folder, mounts_with_targets
+from node.state.volumes.slots import limit_anonymous_volumes, untracked_volume_error
 
 NAME_LABEL = "io.rancher.container.name"
 WEB_PORT = 80

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from node.runtime.untrusted_files import open_regular, read_head
-from node.state.resources.volumes import is_within
+from node.state.volumes.mounts import is_within
 
 PROC = Path("/proc")
 MAX_MOUNTINFO_BYTES = 2**20

@@ -34,7 +34,7 @@ from node.model import LaunchConfig, SecretMount
 from node.model.file_trees import MAGIC, PAYLOAD_NAME, FileNotice, TreeEntry
 from node.plan.host.spec import UUID_LABEL
 from node.ports import EngineError
-from node.state.resources.volumes import mounts_with_targets
+from node.state.volumes.mounts import mounts_with_targets
 from node.store.files import write_private
 from protocol.seal import content_cipher
 lazy from node.engine.tree_sync import CHUNK_BYTES, StagedTree, give_to, let_read, read_record, sync_tree

@@ -28,8 +28,7 @@ from node.engine.streaming import ClientCall
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import EngineError
 from node.runtime.untrusted_files import read_head
-from node.state.resources.volumes import DATA_ROOTS, MOVE_LABEL, is_within
-from node.state.rules.databases import (
+from node.state.volumes.databases import (
     SECOND_SERVER_ADVICE,
     SERVER_PROGRAMS,
     database_kind,
@@ -38,7 +37,8 @@ from node.state.rules.databases import (
     may_run_server,
     server_in,
 )
-from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
+from node.state.volumes.mounts import DATA_ROOTS, MOVE_LABEL, is_within
+from node.state.volumes.single_writer import SHARED, VOLUMES_LABEL
 
 RESOLVE_TIMEOUT = 10.0
 """Seconds after which a start is refused if the real path of one of the container's mounts is still unknown."""
@@ -235,7 +235,7 @@ def _inspect(client: docker.APIClient, external_id: str) -> Writer | None:
         return None
     labels, mounts = details["Config"].get("Labels") or {}, writable_mounts(details)
     if any(each.get("Source", "").endswith("/docker.sock") for each in details.get("Mounts") or ()):
-        # An agent that manages the host; see node.state.rules.single_writer.written_sources.
+        # An agent that manages the host; see node.state.volumes.single_writer.written_sources.
         mounts = {target: name for target, name in mounts.items() if name not in DATA_ROOTS}
     if not mounts:
         return None

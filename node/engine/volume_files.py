@@ -19,7 +19,7 @@ from node.engine.processes import abort_starting_execs
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import IS_IMAGE, on_host
 from node.ports import EngineError
-from node.state.resources.volumes import is_folder, overlap, read_mounts
+from node.state.volumes.mounts import is_folder, overlap, read_mounts
 from node.volume_ports import MountingContainer
 
 DEADLOCK_TIMEOUT = 1.0

@@ -75,12 +75,13 @@ from node.plan.host.agent_steps import (
 )
 from node.plan.host.interrupted import CleanExit, unreported_exits, with_verdicts
 from node.plan.host.unseen_ends import plan_ended, running_ids
-from node.ports import Engine, EngineContainer, EngineError, Unavailable
+from node.ports import Engine, EngineContainer, EngineError
+from node.replica_ports import Unavailable
 from node.runtime.logs import describe_error
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.rules.privileges import requests_api_key
-from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
+from node.state.volumes.single_writer import SHARED, VOLUMES_LABEL
 from protocol.ids import NodeId
 
 DEBOUNCE_DELAY = 0.005

@@ -13,7 +13,8 @@ from node.consensus.driver import Consensus
 from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
 from node.plan.host.disk import find_unneeded, is_nearly_full, pick_removals
-from node.ports import Engine, EngineError, Unavailable
+from node.ports import Engine, EngineError
+from node.replica_ports import Unavailable
 from node.runtime.slices import in_slices
 from protocol.ids import NodeId
 

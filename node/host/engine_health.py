@@ -17,7 +17,8 @@ from node.host.agent import Agent
 from node.model import SILENT_ENGINE, EngineProblem, RefusedError, host_of_node
 from node.parts import Part
 from node.plan.engine_health import ENGINE_PROBLEM_TEXTS
-from node.ports import Engine, EngineError, Unavailable
+from node.ports import Engine, EngineError
+from node.replica_ports import Unavailable
 from protocol.ids import NodeId
 
 PING_INTERVAL = 3.0

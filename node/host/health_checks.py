@@ -19,7 +19,7 @@ from node.model import HealthCheck, RefusedError
 from node.network.dialing import Dial, dial_loopback
 from node.parts import Part
 from node.plan.host.health_checks import INITIAL_INTERVAL, CheckSchedule, CheckTarget
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.rules.health_checks import read_request_line, status_line_error
 from node.state.tables.health import MAX_VERDICTS

@@ -15,7 +15,8 @@ from node.membership.local_identity import LocalIdentity
 from node.model import Host, HostFacts, RefusedError, host_of_node
 from node.parts import Part
 from node.plan.barrier import is_before_barrier
-from node.ports import Engine, EngineError, EngineVersion, Unavailable
+from node.ports import Engine, EngineError, EngineVersion
+from node.replica_ports import Unavailable
 from node.runtime.wakeup import Wakeup
 from node.store.identity import Identity
 

@@ -11,7 +11,7 @@ import trio
 
 from node.consensus.driver import Consensus
 from node.membership.local_identity import LocalIdentity
-from node.ports import MemberView, Unavailable
+from node.replica_ports import MemberView, Unavailable
 from node.store.identity import MAX_SEEDS, Identity
 
 SEEDS_SAVE_INTERVAL = 30.0

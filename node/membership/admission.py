@@ -26,7 +26,7 @@ from node.plan.api_names import api_names
 from node.plan.facts import cluster_facts, join_entry
 from node.plan.leader import seals
 from node.plan.tokens import token_of, why_token_refused
-from node.ports import MemberView, Unavailable
+from node.replica_ports import MemberView, Unavailable
 from node.store.identity import Identity
 from protocol.admission import ClusterFacts, check_facts, refusal_of
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError

@@ -19,7 +19,8 @@ from node.membership.preflight import ALARM_DAYS, DAY_SECONDS
 from node.parts import Part
 from node.peers.rpc import LinkDownError, RequestFailedError
 from node.plan.api_names import MAX_NAMES
-from node.ports import Offload, Unavailable
+from node.ports import Offload
+from node.replica_ports import Unavailable
 from node.runtime.wakeup import Wakeup
 from node.store.files import write_private
 from protocol.errors import ProtocolError

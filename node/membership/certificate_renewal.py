@@ -18,7 +18,7 @@ from node.membership.preflight import DAY_SECONDS, check_certificate
 from node.model import RefusedError
 from node.peers.credentials import TlsContexts
 from node.peers.rpc import RpcError
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol.errors import ProtocolError
 from protocol.pki import (
     Certificate,

@@ -28,7 +28,7 @@ from node.parts import Part
 from node.peers.rpc import PeerCaller
 from node.plan.host.claims import evaluate_replies, explain_copy, remember_start
 from node.plan.host.problems import Problem
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.errors import CannotRunError
 from node.runtime.wakeup import Wakeup
 from node.state.tables.hosts import may_claim_host

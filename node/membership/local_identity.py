@@ -10,7 +10,8 @@ from functools import lru_cache
 import msgspec
 import trio
 
-from node.ports import Offload, Unavailable
+from node.ports import Offload
+from node.replica_ports import Unavailable
 from node.store.identity import DataFolder, Identity
 from protocol.pki import is_worker_certificate
 

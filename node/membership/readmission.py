@@ -25,7 +25,7 @@ from node.peers.link import Link
 from node.peers.outbox import NETWORK_ERRORS
 from node.peers.rpc import PeerCaller, Rpc, msgpack_codec
 from node.plan.authority import is_readmitted, trusted_cas
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.wakeup import Wakeup
 from protocol import pki
 from protocol.errors import AuthenticityError, ProtocolError

@@ -35,7 +35,8 @@ from node.plan.host.recovery import (
     why_locked_out,
     why_no_recovery,
 )
-from node.ports import Offload, OutcomeUnknown, Unavailable
+from node.ports import Offload
+from node.replica_ports import OutcomeUnknown, Unavailable
 from node.state.recovery import first_snapshot, next_generation, recovered_state
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind

@@ -17,7 +17,7 @@ from node.peers.datagrams import Datagrams
 from node.peers.gossip_keys import GossipKeys
 from node.peers.invalid_input import InvalidInput, InvalidInputLog
 from node.plan.host.problems import LABEL
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from node.runtime.logs import describe_error
 from node.runtime.notify import notify
 from protocol.errors import ProtocolError

@@ -25,7 +25,7 @@ from node.peers.invalid_input import InvalidInput, InvalidInputLog, TruncatedFra
 from node.peers.outbox import NETWORK_ERRORS, Outbox
 from node.peers.rpc import Contact, LinkDownError, PeerCaller, RequestFailedError, RpcError, RpcHandler
 from node.peers.senders import REQUESTS, Senders, why_refused
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.error_groups import first_error, flatten
 from node.runtime.turns import BurstLimiter
 from protocol.errors import DecodeError, ProtocolError

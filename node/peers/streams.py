@@ -62,16 +62,8 @@ from node.peers.stream_messages import (
 )
 from node.plan import docker_access
 from node.plan.host.stats import Row, container_sample, host_sample
-from node.ports import (
-    BOTH,
-    Connection,
-    EngineError,
-    ExecSession,
-    ExecSpec,
-    HasState,
-    OrchestratorError,
-    StreamingEngine,
-)
+from node.ports import BOTH, Connection, EngineError, ExecSession, ExecSpec, OrchestratorError, StreamingEngine
+from node.replica_ports import HasState
 from node.runtime.error_groups import first_error
 from protocol.errors import DecodeError
 from protocol.ids import NodeId

@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping
 from node import commands as c
 from node.config import FEATURE_LEVEL, VERSION
 from node.model import ClusterUpgrade, Host, State
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from protocol.ids import NodeId
 
 EXCHANGED_COMMANDS = (

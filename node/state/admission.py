@@ -11,9 +11,9 @@ from node.commands import SingleCommand
 from node.model import RefusedError, Service, State
 from node.state.ownership import why_not_owned
 from node.state.protection import ASK, Protection, is_harmless, launches_in
-from node.state.resources.volumes import writable_sources
 from node.state.rules.backups import own_settings
 from node.state.tables.backup_repositories import repository_of
+from node.state.volumes.mounts import writable_sources
 
 
 def check_admission(

@@ -18,10 +18,10 @@ from node import model as m
 from node.model import Confinement, Container, Environment, RefusedError, Service, State
 from node.model.casing import lowercase
 from node.state.protection import Protection, host_privileges_of, is_harmless, launches_in
-from node.state.resources.volumes import is_folder, sources_of
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.tables.members import find_account
 from node.state.traffic.selectors import matches
+from node.state.volumes.mounts import is_folder, sources_of
 
 _ORDINARY_TYPES = (
     m.AlertReceiver, m.AlertSilence, m.ApiKey, m.Certificate, Container, m.Password, m.ProjectMember, m.PullTask,

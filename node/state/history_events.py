@@ -24,11 +24,11 @@ from node.model import (
 from node.state.history import HistoryWriter, is_transitional
 from node.state.host_removal import summarize_data
 from node.state.jobs import START_ONCE
-from node.state.resources.volume_claims import why_held
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.drains import is_past_drain_deadline
 from node.state.tables.health import container_health, unhealthy_reason
 from node.state.txn import Savepoint, Txn
+from node.state.volumes.claims import why_held
 
 _COMPARED: Mapping[type[Any], tuple[str, ...]] = {
     Host: ("name", "description", "labels"),

@@ -10,9 +10,9 @@ from typing import NamedTuple
 from node.commands import RemoveHost
 from node.lists import abbreviate
 from node.model import Host, OrchestratorStatus, RefusedError, Remedy, State, Volume, control_plane_of, rescue_remedy
-from node.state.resources.standbys import StandbyView, all_standbys
-from node.state.resources.volumes import is_within, service_exists, shared_folders
-from node.state.rules.databases import is_known_server
+from node.state.volumes.databases import is_known_server
+from node.state.volumes.mounts import is_within, service_exists, shared_folders
+from node.state.volumes.standbys import StandbyView, all_standbys
 
 MAX_NAMED = 10
 """Maximum number of volumes named in a message, and of services and containers named for each volume."""

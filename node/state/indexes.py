@@ -15,9 +15,9 @@ from node.state.protection import GRAPH_TYPES, InfluenceGraph
 from node.state.recent import KnownResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.domain_claims import DomainClaims
-from node.state.resources.service_ports import ServicePorts
-from node.state.resources.volume_index import VolumeIndex
+from node.state.service_ports import ServicePorts
 from node.state.traffic.selectors import SelectorIndex
+from node.state.volumes.index import VolumeIndex
 
 Rows = dict[int, Any]
 

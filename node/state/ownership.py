@@ -18,10 +18,10 @@ from node.model.local_images import is_mutable_tag
 from node.state.confinement import data_of
 from node.state.launch_history import versions_of
 from node.state.protection import launches_in, moves_tag
-from node.state.resources.volume_aliases import aliases_in
 from node.state.rules.backups import base_volume_name
 from node.state.rules.networks import network_names
 from node.state.tables.secret_files import secrets_by_name
+from node.state.volumes.aliases import aliases_in
 
 Use = tuple[str, str]
 """(API field, name) of a volume, a secret or a network. `NAME:rw` stands for writing to a volume."""

@@ -18,9 +18,9 @@ from node import model as m
 from node.model import Container, LaunchConfig, RefusedError, Service, State
 from node.model.images import registry_of, split_image
 from node.model.secrets import CLUSTER_WIDE
+from node.state.resources.published import wanted_ports
 from node.state.rules.backups import BACKUP_LABEL, backup_labels, base_volume_name
 from node.state.rules.privileges import PULL_LABEL, host_privileges
-from node.state.rules.published import wanted_ports
 from node.state.traffic import endpoints
 from node.state.traffic.balancers import certificate_ids
 from node.state.traffic.certificates import names_served_with

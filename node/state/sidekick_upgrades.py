@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from node.commands import UpgradeService
 from node.model import Container, RefusedError, Service
 from node.state.builds import build_for
-from node.state.resources.slot_volumes import may_leave_data
 from node.state.txn import Txn
 from node.state.units import resolve_sidekick_name, unit_dependencies
+from node.state.volumes.slots import may_leave_data
 
 
 def pick_renewed_sidekicks(service: Service, command: UpgradeService) -> tuple[str, ...]:

@@ -13,8 +13,8 @@ import msgspec
 
 from node.model import LaunchConfig, RefusedError, Sidekick
 from node.model.casing import lowercase
+from node.state.resources.published import wanted_ports
 from node.state.rules.configs import check_name, check_ports
-from node.state.rules.published import wanted_ports
 
 MAX_SIDEKICKS = 10
 PRIMARY_LAUNCH_CONFIG = "io.rancher.service.primary.launch.config"

@@ -6,14 +6,14 @@ from node.plan.api_names import API_NAMES_LABEL
 from node.plan.host.spec import HEALTHCHECK_LABEL, HOSTNAME_OVERRIDE
 from node.plan.leader.services.balancing import BALANCE_LABEL
 from node.state.jobs import START_ONCE
-from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.affinity import GLOBAL_LABEL, RULE_PREFIX
 from node.state.rules.backups import BACKUP_LABEL
 from node.state.rules.engine import DNS_LABEL
 from node.state.rules.networks import NETWORKS_OF_LABEL
 from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL, PULL_LABEL
-from node.state.rules.single_writer import VOLUMES_LABEL
 from node.state.units import START_AFTER_LABEL
+from node.state.volumes.mounts import MOVE_LABEL
+from node.state.volumes.single_writer import VOLUMES_LABEL
 from scripts.doclib.tables import render_table
 
 PAGE = """# Labels

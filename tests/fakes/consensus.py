@@ -14,7 +14,7 @@ from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
 from node.model import SealedSecret
 from node.peers.rpc import LinkDownError
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from protocol.ids import Index, NodeId, Term
 from protocol.messages import Kind
 from protocol.raft.messages import (

@@ -11,7 +11,7 @@ from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.quota_watch import QuotaWatch
 from node.model import Change, Done, Refused, RefusedError, State
-from node.ports import ConsensusView, FollowerView, MemberView, Unavailable
+from node.replica_ports import ConsensusView, FollowerView, MemberView, Unavailable
 from node.state.apply import apply
 from protocol.ids import Index, NodeId, Term
 
@@ -21,7 +21,7 @@ START = 1_460_440_800_000
 
 
 class FakeReplica:
-    """Implements node.ports.Replica; tests set `leaderless_since` to cut it off and `now` to move time."""
+    """Implements node.replica_ports.Replica; tests set `leaderless_since` to cut it off and `now` to move time."""
 
     is_current = True
 

@@ -34,7 +34,8 @@ from node.model import (
     Volume,
 )
 from node.plan.leader.pull_tasks import pulls_of_host
-from node.ports import ConsensusView, EngineVolume
+from node.ports import EngineVolume
+from node.replica_ports import ConsensusView
 from node.state.apply import apply
 from node.state.tables.drains import with_effective_desired
 from node.steps import finish

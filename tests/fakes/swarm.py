@@ -29,7 +29,8 @@ from node.capabilities.orchestrators.swarm.model import (
 from node.capabilities.orchestrators.swarm.recovery import plan_recovery
 from node.commands import MarkHostDown, MarkHostUp, RecoverSwarm, ReportOrchestrator, UpdateEnvironment
 from node.model import DEFAULT_ENVIRONMENT_ID, Environment, Host, RefusedError, host_of_node
-from node.ports import EngineError, OrchestratorError, Unavailable
+from node.ports import EngineError, OrchestratorError
+from node.replica_ports import Unavailable
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import admit, grown, node_id
 

@@ -20,7 +20,7 @@ from node.engine.memory import MemoryEngine
 from node.parts import Part, Parts
 from node.peers.rpc import PeerCaller, RpcError
 from node.plan.host.waking import Topic
-from node.ports import ConsensusView, Unavailable
+from node.replica_ports import ConsensusView, Unavailable
 from node.runtime.supervisor import Supervisor
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId, Term

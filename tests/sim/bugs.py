@@ -33,7 +33,7 @@ LIMITS, RELEASES, COPIES, ONLY_STATE = ("limits",), ("releases",), ("copies",), 
 SERVICES, STATE_AND_SERVICES = ("services",), ("services", "state")
 UPGRADES, RECOVERY = "node.plan.leader.services.upgrades", "node.plan.leader.services.recovery"
 RUNS, RUN_PLANS = "node.state.tables.job_runs", "node.plan.leader.services.job_runs"
-BINDING, VOLUME_USERS, VOLUMES = "node.state.rules.binding", "node.state.resources.volume_users", ("volumes",)
+BINDING, VOLUME_USERS, VOLUMES = "node.state.volumes.binding", "node.state.volumes.users", ("volumes",)
 RELAY, TREE = "protocol.raft.relay", ("tree",)
 SELF_UPGRADE, LOST_MAJORITY = ("self-upgrade",), ("recovery",)
 
@@ -131,7 +131,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "a copy that a move has left passes for current data",
-        "node.state.resources.migration_groups",
+        "node.state.volumes.migration_groups",
         "tuple(sorted(names.union(source.outdated_volumes)))",
         "source.outdated_volumes",
         ("moves",),
@@ -161,21 +161,21 @@ BUGS: tuple[Bug, ...] = (
     # Claims on volumes, and fencing.
     Bug(
         "a task begins while its volume moves",
-        "node.state.resources.volume_claims",
+        "node.state.volumes.claims",
         '"move": ("container",),',
         '"move": ("container", "backup", "restore"),',
         ("claims",),
     ),
     Bug(
         "a move begins while its volume is restored",
-        "node.state.resources.volume_claims",
+        "node.state.volumes.claims",
         '"restore": ("container", ',
         '"restore": ("move", "container", ',
         ("claims",),
     ),
     Bug(
         "an outdated copy is backed up",
-        "node.state.resources.volume_claims",
+        "node.state.volumes.claims",
         '"outdated": ("restore", ',
         '"outdated": ("backup", "restore", ',
         ("claims",),
@@ -369,7 +369,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "a new container starts while the old one writes to its volume",
-        "node.state.rules.single_writer",
+        "node.state.volumes.single_writer",
         "    return why_old_stops_first([row",
         "    return True or why_old_stops_first([row",
         ("services", "volumes"),
@@ -1754,7 +1754,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "database leaves the host with its untracked data",
-        "node.state.resources.volume_needs",
+        "node.state.volumes.needs",
         "({directory.on_host: True} if directory else {})",
         "{}",
         SERVICES,
@@ -1769,7 +1769,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "rule 1: a container gets the row of another host",
-        "node.state.resources.volume_index",
+        "node.state.volumes.index",
         'if row.host_id == host_id and row.state != "unbound"',
         'if row.state != "unbound"',
         VOLUMES,
@@ -1807,7 +1807,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "rule 4: a service with one writer is scaled",
-        "node.state.rules.single_writer",
+        "node.state.volumes.single_writer",
         "if contested and not is_new:",
         "if False:",
         VOLUMES,
@@ -1835,7 +1835,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "rule 5: a user is asked about a volume that nobody wrote to",
-        "node.state.rules.kept_data",
+        "node.state.volumes.kept_data",
         " and name not in unwritten:",
         ":",
         VOLUMES,

@@ -23,7 +23,8 @@ from node.model import Done, Refused, RefusedError, State
 from node.plan.host.agent_steps import STOP_TIMEOUT
 from node.plan.host.recovery import explain_removed
 from node.plan.leader.rounds import ClusterView
-from node.ports import ContainerSpec, EngineVolume, Unavailable
+from node.ports import ContainerSpec, EngineVolume
+from node.replica_ports import Unavailable
 from node.state.tables.volume_moves import open_moves
 from tests.fakes.consensus import run_here
 from tests.fakes.states import admit, done, node_id

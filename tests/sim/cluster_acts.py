@@ -25,7 +25,7 @@ from node.commands import (
 )
 from node.model import DEFAULT_ENVIRONMENT_ID, LaunchConfig, RefusedError, State, host_of_node
 from node.peers.rpc import LinkDownError, RequestFailedError
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol.ids import NodeId
 from protocol.messages import Kind, Submit, encode
 from tests.sim.cluster import Cluster, SimHost

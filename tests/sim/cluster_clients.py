@@ -21,7 +21,7 @@ from node.commands import (
     UpdateService,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, LaunchConfig, RefusedError
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from tests.sim.cluster import Cluster, Life, SimHost
 from tests.sim.cluster_check import Checker, Wanted
 

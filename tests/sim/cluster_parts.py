@@ -34,9 +34,9 @@ from node.ports import (
     NetworkSpec,
     PulledImage,
     SecretFiles,
-    Unavailable,
     UsageCounters,
 )
+from node.replica_ports import Unavailable
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind

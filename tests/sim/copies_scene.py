@@ -18,7 +18,7 @@ from node.commands import AnyCommand
 from node.membership.claims import Claims, LocationFingerprint
 from node.model import Done, Host, Refused, RefusedError, State, host_of_node
 from node.peers.rpc import PeerCaller
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.errors import CannotRunError
 from node.state.apply import apply
 from protocol.ids import NodeId

@@ -7,7 +7,7 @@ from node.auth.sessions import issue_session, read_session
 from node.membership.admission import RenewalRequest
 from node.peers.rpc import LinkDownError, RequestFailedError
 from node.plan.api_names import API_NAMES_LABEL
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.state.tables.members import find_account
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId

@@ -17,7 +17,7 @@ from node.membership.admission import seal_ca_key
 from node.membership.readmission import Rejoiner
 from node.model import RefusedError, State, host_of_node
 from node.peers.rpc import PeerCaller
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol import pki
 from protocol.readmission import ReadmitRequest
 from tests.sim.entry_hosts import Host, Newcomer

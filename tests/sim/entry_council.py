@@ -14,7 +14,7 @@ from node.consensus.quota_watch import QuotaWatch
 from node.model import Done, Refused, RefusedError, State, host_of_node
 from node.peers.senders import UNKNOWN_ASKER
 from node.plan.authorization import authorize_command
-from node.ports import MemberView, Unavailable
+from node.replica_ports import MemberView, Unavailable
 from node.state.apply import apply
 from protocol.ids import Index, NodeId
 from protocol.raft.messages import Config

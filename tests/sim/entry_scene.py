@@ -34,7 +34,7 @@ from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, RefusedError, State, h
 from node.peers.rpc import LinkDownError, RequestFailedError
 from node.plan.authorization import authorize_command
 from node.plan.tokens import TokenCreator, new_token_uuid
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.state.apply import apply_proposals
 from node.store.identity import DataFolder
 from node.store.log import LogStore

@@ -23,11 +23,12 @@ from node.peers.stream_ends import MemoryStreamEnd, StreamClosed, memory_stream
 from node.peers.stream_messages import Ended, ReceiveSnapshot
 from node.peers.streams import StreamFailed
 from node.plan.leader.rounds import ClusterView, Planner
-from node.ports import EngineError, Unavailable
+from node.ports import EngineError
+from node.replica_ports import Unavailable
 from node.runtime.error_groups import first_error
 from node.state.apply import apply
-from node.state.resources.migration_groups import migration_groups_on
 from node.state.tables.volume_moves import open_moves
+from node.state.volumes.migration_groups import migration_groups_on
 from node.volume_ports import CopyPass
 from tests.fakes.states import grown, launch, node_id, searches, with_service, with_stack
 from tests.sim.cluster import run_seeded

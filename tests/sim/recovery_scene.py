@@ -22,7 +22,7 @@ from node.membership.recovery import Recoverer
 from node.model import DEFAULT_ENVIRONMENT_ID, ClusterRecovery, RefusedError, State
 from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcHandler
 from node.plan.host.recovery import RecoveryPlan, explain_given_up
-from node.ports import MemberView, Unavailable
+from node.replica_ports import MemberView, Unavailable
 from node.state import recovery
 from protocol.errors import ProtocolError
 from protocol.ids import NodeId

@@ -25,7 +25,7 @@ from node.peers.channel import Channel
 from node.peers.link import Link
 from node.peers.outbox import NETWORK_ERRORS
 from node.peers.rpc import PeerCaller
-from node.ports import OutcomeUnknown, Unavailable
+from node.replica_ports import OutcomeUnknown, Unavailable
 from node.state.recent import join_results
 from node.store.errors import NewerStateError
 from node.store.log import LogStore

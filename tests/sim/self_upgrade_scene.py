@@ -19,7 +19,7 @@ from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, CorralRelease, Done, ReleaseArchive
 from node.plan.barrier import WAIT_FOR_DEAD, is_barrier_due, must_roll_back
 from node.plan.leader.self_upgrade import plan_cluster_upgrade
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from node.state.apply import apply
 from node.state.codec import state_digest
 from protocol.ids import NodeId

@@ -42,8 +42,8 @@ from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import ContainerSpec, EngineContainer, EngineError, EngineVolume
 from node.state.apply import apply
 from node.state.plans import plan_number
-from node.state.resources.volumes import writable_sources
 from node.state.tables.health import ObserverRing, health_now, observing_hosts
+from node.state.volumes.mounts import writable_sources
 from node.steps import finish
 from protocol.seal import new_private_key, public_of
 from tests.fakes.invariants import check_invariants

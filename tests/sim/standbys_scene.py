@@ -15,7 +15,7 @@ from node.capabilities.volumes.standbys.part import Standbys
 from node.model import Done, Refused
 from node.model.hosts import POOL_LABEL
 from node.plan.leader.rounds import ClusterView
-from node.state.resources.standbys import StandbyView, standby_of
+from node.state.volumes.standbys import StandbyView, standby_of
 from tests.fakes.states import node_id, searches
 from tests.sim.moves_scene import FOLDER, MovesStory, MovingHost, now_ms
 

@@ -2,8 +2,8 @@
 
 from node.commands import ChangeStackUpgrade, RemoveHost, RollBackFailedUpgrade, SetContainerDesired, SingleCommand
 from node.model import Container, Service, State
-from node.state.resources.volumes import MOVE_LABEL
 from node.state.service_states import STATE_TRAITS
+from node.state.volumes.mounts import MOVE_LABEL
 
 OWN_DATA = "data:/data"
 """A volume that is only on the container's host."""

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import Done, LaunchConfig, Refused, Service, Sidekick
-from node.state.resources.migration_groups import migration_groups_on
 from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.volumes.migration_groups import migration_groups_on
 from tests.sim.cluster import run_seeded
 from tests.sim.consent import with_consent
 from tests.sim.services_world import AWAY, START_MS

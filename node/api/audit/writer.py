@@ -16,7 +16,7 @@ import trio
 from node.commands import RecordAudit
 from node.model import AuditEntry, RefusedError
 from node.model.fairness import round_robin
-from node.ports import Replica, Unavailable
+from node.replica_ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.tables.audit import LOGIN
 from protocol.ids import NodeId

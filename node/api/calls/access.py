@@ -31,7 +31,7 @@ from node.commands import AdmitPerson, CreateOwnEnvironment, EndAllSessions, End
 from node.http.server.errors import ApiError
 from node.model import Account, LoginProvider, Password, RefusedError, SealedSecret, State
 from node.model.sealing import seal_secret
-from node.ports import Replica, Unavailable
+from node.replica_ports import Replica, Unavailable
 from node.state.secrets import keys_of
 from node.state.site_access import RESTRICTED, is_unlisted_user, may_users_create_environments
 from node.state.tables.accounts import MAX_LOGIN, PROVIDER_SETTING

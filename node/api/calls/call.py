@@ -46,7 +46,8 @@ from node.model import (
     State,
 )
 from node.network.names.lookups import Lookups
-from node.ports import ConsensusView, MemberView, Offload, Replica
+from node.ports import Offload
+from node.replica_ports import ConsensusView, MemberView, Replica
 from node.state.confinement import needs_privileges
 from protocol.ids import NodeId
 from protocol.join import Endpoint

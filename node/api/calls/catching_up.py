@@ -10,7 +10,7 @@ from math import inf
 
 import trio
 
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 
 MIN_READ_INTERVAL = 0.1
 """Shortest time between two linearizable reads, in seconds."""

@@ -11,7 +11,7 @@ from node.auth.sessions import cluster_session_counter
 from node.commands import TrySecondFactor, UseLoginApproval
 from node.http.server.errors import ApiError
 from node.model import Account, SealedSecret, SecondFactor
-from node.ports import Replica, Unavailable
+from node.replica_ports import Replica, Unavailable
 from node.state.tables.second_factors import factor_of
 from protocol.errors import AuthenticityError
 

@@ -24,7 +24,7 @@ from node.compose.project import ComposeFiles
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Handler, Request, Response
 from node.plan.proposed_domains import proposed_suffix
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.state.tables.catalog import BUILTIN, sources_of
 
 MAX_FILE_BYTES = 1024 * 1024

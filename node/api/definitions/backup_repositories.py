@@ -27,9 +27,9 @@ from node.model import BackupRepository, Standby, State
 from node.model.secret_purposes import repository_purpose
 from node.runtime.checkpoints import with_checkpoints
 from node.runtime.slices import in_slices
-from node.state.resources.volumes import is_within, shared_folders
 from node.state.rules.backups import DEFAULT_SETTINGS
 from node.state.tables.backup_repositories import MAX_LOCATION, check_location, repository_of
+from node.state.volumes.mounts import is_within, shared_folders
 
 PASSWORD_LOST = "its password is lost, because the last host that could read it is gone: set the repository again"
 """The message shown on a repository whose encrypted password no host can decrypt any more."""

@@ -23,7 +23,7 @@ from node.capabilities.monitoring.plan.problems.cluster import problems_of_clust
 from node.capabilities.monitoring.plan.problems.hosts import problems_of_alarms
 from node.http.server.messages import Response
 from node.model import Cluster, Host
-from node.ports import FollowerView
+from node.replica_ports import FollowerView
 from protocol.ids import NodeId
 
 CLUSTER_ID = "cluster"

@@ -20,7 +20,7 @@ from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles, to_com
 from node.http.server.errors import ApiError
 from node.model import Service, Stack
 from node.runtime.checkpoints import list_off_loop, off_loop
-from node.state.resources.standbys import standby_seconds
+from node.state.volumes.standbys import standby_seconds
 lazy from node.compose.write import write_files
 
 

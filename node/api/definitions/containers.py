@@ -45,11 +45,11 @@ from node.plan.engine_health import describe_engine, is_engine_responsive
 from node.plan.host.spec import hostname_of, render_labels
 from node.state.builds import build_in_use
 from node.state.protection import privileges_of
-from node.state.resources.volume_claims import why_held
-from node.state.rules.published import mapping_text, wanted_ports
+from node.state.resources.published import mapping_text, wanted_ports
 from node.state.tables.drains import is_past_drain_deadline, with_effective_desired
 from node.state.tables.health import HealthState, container_health
 from node.state.units import resolve_sidekick_name
+from node.state.volumes.claims import why_held
 
 
 def _values(call: Call, row: Container) -> Values:

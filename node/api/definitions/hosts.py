@@ -42,8 +42,8 @@ from node.plan.engine_health import describe_engine, is_engine_responsive
 from node.plan.host.problems import orchestrator_problem, problem_text
 from node.plan.tunnel_health import describe_tunnel
 from node.state.host_removal import describe_host_data, host_removal, is_only_control
+from node.state.resources.published import own_ports_by_text
 from node.state.resources.reservations import capacity_of, reserved_on
-from node.state.rules.published import own_ports_by_text
 from node.state.tables.clouds import machine_of_host
 
 MAX_LISTED = 100

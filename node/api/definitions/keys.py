@@ -41,7 +41,7 @@ from node.model import Account, ApiKey, Environment, Issuer, JoinToken, MemberRo
 from node.model.accounts import ADMIN_ACCOUNT_ID
 from node.model.secret_purposes import token_purpose
 from node.plan.tokens import TokenCreator, new_token_uuid, why_invalid
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.state.tables.environments import has_workers
 from node.state.tables.members import find_account
 from node.state.traffic.domains import api_domains

@@ -58,9 +58,9 @@ from node.http.server.errors import ApiError
 from node.model import CLUSTER_WIDE, DEFAULT_ENVIRONMENT_ID, Container, Environment, Host, Table
 from node.runtime.checkpoints import filter_rows
 from node.state.confinement import allows_host_privileges
-from node.state.resources.volume_aliases import aliases_in
 from node.state.site_access import CREATORS_SETTING, may_users_create_environments
 from node.state.tables.members import ACCOUNT_TYPE, roles_in
+from node.state.volumes.aliases import aliases_in
 
 Follow = Callable[[Call, Environment], Iterable[Any]]
 """A function that resolves a link of an environment: it returns the linked records."""

@@ -15,10 +15,10 @@ from node.compose.project import HASH
 from node.http.server.errors import ApiError
 from node.model import Release, ReleasedService, ReleaseState, Service, Stack
 from node.state.launch_history import version_numbered
-from node.state.resources.volume_aliases import aliases_in
-from node.state.rules.kept_data import data_name
 from node.state.tables.releases import differing_fields, latest_number, snapshot_service
 from node.state.units import launches_of
+from node.state.volumes.aliases import aliases_in
+from node.state.volumes.kept_data import data_name
 
 RELEASE_KEY = define(
     "string",

@@ -13,7 +13,7 @@ from node.capabilities.volumes.plan.restores import RescuePlan, plan_rescue
 from node.http.server.errors import ApiError
 from node.model import Host
 from node.runtime.checkpoints import off_loop
-from node.state.resources.standbys import all_standbys
+from node.state.volumes.standbys import all_standbys
 
 
 def _usable_standbys(call: Call, dead: Host) -> list[Values]:

@@ -21,7 +21,7 @@ from node.api.definitions.stack_secrets import MAX_BASE64, read_value
 from node.commands import AnyCommand, CreateSecret, RemoveSecret, UpdateSecret
 from node.model import Secret
 from node.model.secret_purposes import file_purpose
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.state.rules.engine import MAX_UID
 from node.state.tables.secret_files import MAX_MODE, MAX_NAME, MAX_TARGET, NAME_CHARS
 

@@ -56,13 +56,13 @@ from node.model import Container, DependencyCondition, Service, ServiceConfig, S
 from node.plan.conditions import container_state
 from node.state.launch_history import versions_of
 from node.state.protection import privileges_of
-from node.state.resources.slot_volumes import anonymous_paths
 from node.state.rules.dependencies import MAX_DEPENDENCIES
 from node.state.rules.domains import MAX_DOMAINS
 from node.state.service_kinds import NO_LAUNCH, runs_containers
 from node.state.service_states import STATE_TRAITS, states_allowing
 from node.state.traffic.domains import format_domain, format_options
 from node.state.units import MAX_SIDEKICKS
+from node.state.volumes.slots import anonymous_paths
 
 _CONFIGS = ("launch", "networks", "schedule", "sidekicks")
 _API_NAMES = {

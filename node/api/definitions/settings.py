@@ -22,13 +22,13 @@ from node.plan import docker_access
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
 from node.plan.proposed_domains import DEFAULT_SUFFIX, SUFFIX_SETTING, is_suffix
-from node.state.resources.volumes import SHARED_SETTING, is_folder
 from node.state.rules.networks import ISOLATION_SETTING
 from node.state.site_access import CREATORS, CREATORS_SETTING
 from node.state.tables.accounts import ACCESS_MODE_SETTING, PROVIDER_SETTING, SECURITY_SETTING
 from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE, IMAGE_SETTING
 from node.state.traffic.certificates import CA_SETTING, DIRECTORY_SETTING, EMAIL_SETTING, LETS_ENCRYPT, OFF
 from node.state.traffic.proxies import PROXIES_SETTING, parse_proxies
+from node.state.volumes.mounts import SHARED_SETTING, is_folder
 lazy from node.capabilities.domains.certificates import BadCertificate, describe
 
 PLATFORMS = ("linux", "darwin", "windows")

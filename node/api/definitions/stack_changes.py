@@ -19,18 +19,18 @@ from node.compose.project import ROUTING, ComposeService, Project, to_compose_se
 from node.http.server.errors import ApiError
 from node.model import Container, Service, Stack, State
 from node.state.launch_history import earlier_launches
-from node.state.resources.slot_volumes import anonymous_paths
-from node.state.resources.standbys import standby_seconds
+from node.state.resources.published import own_ports_by_text
 from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_HOST_SEARCHES, MAX_ROUTES, count_port_searches
 from node.state.rules.domains import route_of
-from node.state.rules.kept_data import unwritten_sources, volumes_in_use
 from node.state.rules.privileges import PULL_LABEL
-from node.state.rules.published import own_ports_by_text
 from node.state.service_states import may_upgrade
 from node.state.tables.secret_files import secrets_by_name
 from node.state.traffic.balancers import balancer_image, balancer_launch
 from node.state.traffic.domains import DomainSource, is_built_in_balancer, published_domains
 from node.state.units import launches_of
+from node.state.volumes.kept_data import unwritten_sources, volumes_in_use
+from node.state.volumes.slots import anonymous_paths
+from node.state.volumes.standbys import standby_seconds
 lazy from node.compose.hosts import PlanHost
 lazy from node.compose.plan import STOPPED, PlanEntry, PlanOptions, RunningService, RunningStack, plan_project
 

@@ -25,9 +25,9 @@ from node.compose.project import Project, UpgradeStrategy, named_volumes, to_com
 from node.http.server.errors import ApiError
 from node.model import Service, Stack, State
 from node.runtime.checkpoints import off_loop
-from node.state.resources.volume_aliases import aliases_in
 from node.state.rules.affinity import is_global
 from node.state.traffic.domains import is_built_in_balancer
+from node.state.volumes.aliases import aliases_in
 lazy from node.compose.cloning import AnonymousVolume, ClonePlan, plan_clone
 lazy from node.compose.plan import STOPPED, PlanError, PlanOptions
 

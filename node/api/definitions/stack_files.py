@@ -29,11 +29,11 @@ from node.http.server.errors import ApiError
 from node.model import NO_OPTIONS, Domain, Service, ServiceConfig, Stack, StackFiles, State
 from node.runtime.checkpoints import off_loop
 from node.state.protection import ProtectionCache
-from node.state.resources.volume_aliases import aliases_in
 from node.state.rules.affinity import ON_LABEL
 from node.state.rules.domains import route_of
 from node.state.traffic.domain_edits import keep_manual_changes
 from node.state.units import launches_of
+from node.state.volumes.aliases import aliases_in
 lazy from node.compose.aliases import with_docker_names
 lazy from node.compose.document import ComposeError
 lazy from node.compose.pinning import pick_common_host, pin_project, why_one_host

@@ -21,7 +21,7 @@ from node.compose.project import RANCHER_FILE, ComposeFiles, Project, with_launc
 from node.http.server.errors import ApiError
 from node.model import Secret, ServiceConfig, StackFiles
 from node.model.secret_purposes import file_purpose
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.checkpoints import off_loop
 from node.state.rules.secret_references import parse_reference, reference_to
 from node.state.secrets import MAX_VALUE_BYTES

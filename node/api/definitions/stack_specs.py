@@ -35,11 +35,11 @@ from node.compose.project import (
 from node.http.server.errors import ApiError, errors_named
 from node.model import GitCommit, ServiceConfig, ServiceKind, Stack
 from node.runtime.checkpoints import off_loop
-from node.state.resources.volume_aliases import aliases_in
 from node.state.rules.configs import MAX_SCALE, MAX_SERVICES
 from node.state.rules.networks import ISOLATION_SETTING
 from node.state.tables.releases import latest_number
 from node.state.tables.secret_files import MAX_NAME, NAME_CHARS
+from node.state.volumes.aliases import aliases_in
 lazy from node.compose.plan import PlanError, PlanOptions
 
 MAX_SPEC_VALUES, MAX_SPEC_BYTES = 200_000, 16 << 20

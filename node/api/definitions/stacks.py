@@ -49,10 +49,10 @@ from node.compose.kept_domains import without_removed_domains
 from node.http.server.errors import ApiError
 from node.model import Service, ServiceState, Stack
 from node.model.standbys import MAX_STANDBY_SECONDS, MIN_STANDBY_SECONDS
-from node.state.resources.standbys import standby_seconds
 from node.state.rules.networks import ISOLATION_SETTING
 from node.state.service_states import OPEN_UPGRADE_STATES, states_allowing, upgrade_state
 from node.state.tables.redeploys import next_number
+from node.state.volumes.standbys import standby_seconds
 
 _OUTPUTS = "outputs of a stack are not built"
 

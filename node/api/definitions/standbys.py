@@ -16,7 +16,7 @@ from node.capabilities.volumes.plan.standbys import (
 )
 from node.commands import FailOverStack
 from node.model import Host, Standby, State
-from node.state.resources.standbys import StandbyView, all_standbys, needed_beside, standby_of, volumes_in_snapshots
+from node.state.volumes.standbys import StandbyView, all_standbys, needed_beside, standby_of, volumes_in_snapshots
 
 _ACTIVE = frozenset({"active"})
 

@@ -11,7 +11,7 @@ from node.api.definitions.common import LABEL_CHARS, STACK_STATES, common_fields
 from node.api.definitions.definition import Creation, Definition, Effect, Input, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE, FieldFlag
 from node.http.server.errors import ApiError
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 lazy from node.capabilities.orchestrators.swarm.stack_messages import (
     NAME,
     StackRequest,

@@ -6,7 +6,7 @@ from node.api.definitions.field_flags import CREATE, REQUIRED
 from node.commands import BindVolume
 from node.http.server.errors import ApiError
 from node.model import Host
-from node.state.resources.volumes import is_folder
+from node.state.volumes.mounts import is_folder
 
 MAX_PATH = 4096
 

@@ -12,9 +12,9 @@ from node.model import Host, RefusedError, State
 from node.plan.leader.placement.arrival import check_arrival
 from node.runtime.checkpoints import finish
 from node.state.host_removal import data_on_host
-from node.state.resources.migration_groups import MAX_GROUP_VOLUMES, MigrationGroup, migration_groups_on
-from node.state.resources.standbys import all_standbys, carrying_stack
 from node.state.rules.affinity import is_global
+from node.state.volumes.migration_groups import MAX_GROUP_VOLUMES, MigrationGroup, migration_groups_on
+from node.state.volumes.standbys import all_standbys, carrying_stack
 
 MAX_TRIED = 8
 """Most target hosts that a plan tries for each group of volumes that must move together."""

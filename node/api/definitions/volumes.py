@@ -42,9 +42,9 @@ from node.http.server.errors import ApiError
 from node.model import Container, Host, Service, State, Volume
 from node.ports import EngineError, EngineVolume
 from node.runtime.checkpoints import finish
-from node.state.resources.volume_claims import VolumeClaim, blocking_claim
-from node.state.resources.volumes import is_folder
-from node.state.rules.kept_data import may_be_written
+from node.state.volumes.claims import VolumeClaim, blocking_claim
+from node.state.volumes.kept_data import may_be_written
+from node.state.volumes.mounts import is_folder
 lazy from node.api.derived.volume_users import VolumeUser, copy_status, prepare_users, users_of
 
 MAX_USERS = 100

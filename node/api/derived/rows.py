@@ -17,7 +17,7 @@ import msgspec
 from node.api.derived.index import Index
 from node.model import Container, Environment, Host, PortBinding, Service, Volume
 from node.plan.conditions import container_state
-from node.state.resources.volumes import is_folder
+from node.state.volumes.mounts import is_folder
 
 IDS_PER_CONTAINER = 10_000
 """Size of a container's id range for ports and mounts; more than it can have of either."""

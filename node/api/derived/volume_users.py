@@ -14,8 +14,8 @@ from node.api.derived.index import Index
 from node.api.derived.rows import ListedVolume
 from node.model import Container, Service
 from node.state.launch_history import earlier_launches
-from node.state.resources.volumes import sources_of
 from node.state.units import launches_of
+from node.state.volumes.mounts import sources_of
 
 ROWS_PER_CHECKPOINT = 100
 """How many services and containers `users_by_name` reads before it yields, so that other tasks can run."""

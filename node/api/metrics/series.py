@@ -15,7 +15,7 @@ from node.capabilities.monitoring.plan.problems.problem import Problem
 from node.capabilities.monitoring.plan.usage_history import UsageReading
 from node.config import VERSION
 from node.model import Container, Host, Service, State
-from node.ports import ConsensusView, MemberView
+from node.replica_ports import ConsensusView, MemberView
 from node.state.rules.affinity import is_global
 from protocol.ids import NodeId
 

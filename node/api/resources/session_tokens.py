@@ -35,7 +35,7 @@ from node.auth.sessions import SESSION_MS
 from node.http.server.errors import ApiError, unavailable_error
 from node.http.server.messages import Request
 from node.model import Account, LoginProvider, State
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.state.site_access import active_provider, draft_provider
 from node.state.tables.accounts import LOCAL_AUTH, PROVIDER_SETTING
 from node.state.tables.members import find_account

@@ -32,7 +32,8 @@ from node.model import Host, host_of_node
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Input, InputEnd, ReachOrchestrator
 from node.peers.streams import StreamFailed
-from node.ports import Offload, Unavailable
+from node.ports import Offload
+from node.replica_ports import Unavailable
 from node.runtime.error_groups import first_error
 
 MAX_PER_CALLER = 128

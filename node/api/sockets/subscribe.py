@@ -17,7 +17,7 @@ from node.api.sockets.socket_routes import SocketHandler
 from node.http.server.errors import ApiError
 from node.http.server.websocket import TRY_AGAIN, Socket
 from node.model import host_of_node
-from node.ports import Replica
+from node.replica_ports import Replica
 from protocol.ids import Index, NodeId
 lazy from node.api.sockets.affected import event_types
 

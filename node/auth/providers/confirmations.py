@@ -17,7 +17,7 @@ from node.auth.providers.provider import ClientRefusedError, LoginRefused, Provi
 from node.commands import ConfirmPerson
 from node.model import ExternalAccount, ExternalIdentity, LoginProvider, RefusedError
 from node.parts import Part
-from node.ports import Replica, Unavailable
+from node.replica_ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.site_access import active_provider
 from protocol.ids import NodeId

@@ -35,7 +35,8 @@ from node.model import CLUSTER_WIDE, AlertItem, AlertMessage, AlertReceiver, Ref
 from node.parts import Part
 from node.peers.rpc import PeerClient
 from node.plan.internal_networks import admin_only_networks
-from node.ports import Offload, Unavailable
+from node.ports import Offload
+from node.replica_ports import Unavailable
 from node.runtime.wakeup import Wakeup
 from protocol.errors import AuthenticityError
 lazy from node.capabilities.alerts.sending import check_destination, deliver

@@ -23,7 +23,8 @@ from node.engine.balancer_folder import BalancerFolder, drop_balancers
 from node.model import Container, Service, State, host_of_node
 from node.parts import Part
 from node.plan.host.spec import BALANCER_HANDOVER, ipv6_ports, runs_haproxy
-from node.ports import EngineError, Offload, Replica, StreamingEngine
+from node.ports import EngineError, Offload, StreamingEngine
+from node.replica_ports import Replica
 from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
 lazy from node.capabilities.balancers.files import HaproxyFiles

@@ -25,7 +25,7 @@ from node.model import CatalogCopy, CatalogSource, GitRemote, Host, RefusedError
 from node.model.secret_purposes import git_purpose
 from node.parts import Part
 from node.peers.rpc import PeerCaller, Rpc, RpcError, msgpack_codec
-from node.ports import Replica, Unavailable
+from node.replica_ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.tables.catalog import BUILTIN, MAX_TEXT, check_new_name, check_remote, sources_of
 from protocol.errors import AuthenticityError

@@ -25,7 +25,8 @@ from node.membership.join_script.user_data import render_user_data
 from node.model import CloudMachine, RefusedError
 from node.parts import Part
 from node.plan.tokens import TokenCreator, new_token_uuid
-from node.ports import Offload, Replica, Unavailable
+from node.ports import Offload
+from node.replica_ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.tables.clouds import live_machines
 from protocol.errors import AuthenticityError

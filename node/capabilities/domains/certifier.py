@@ -31,7 +31,7 @@ from node.model.sealing import open_bytes, open_key, seal_secret
 from node.model.secret_purposes import domain_purpose, issuer_purpose
 from node.parts import Part
 from node.plan.internal_networks import admin_only_networks
-from node.ports import Replica, Unavailable
+from node.replica_ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.rules.domains import is_wildcard
 from node.state.secrets import keys_of

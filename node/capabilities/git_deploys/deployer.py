@@ -27,7 +27,7 @@ from node.commands import AdvanceGitDeployment, RedeployStack, ReportGitFetch
 from node.model import CLUSTER_WIDE, GitCommit, GitSource, Redeploy, RedeployStatus, RedeployStep, RefusedError, Stack
 from node.parts import Part
 from node.plan.internal_networks import admin_only_networks
-from node.ports import Replica, Unavailable
+from node.replica_ports import Replica, Unavailable
 from node.runtime.processes import open_program
 from node.runtime.wakeup import Wakeup
 from node.state.confinement import is_accepted

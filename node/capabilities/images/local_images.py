@@ -46,7 +46,8 @@ from node.peers.stream_messages import (
 from node.peers.streams import StreamFailed
 from node.plan.host.image_archives import Untagger
 from node.plan.host.logins import find_login
-from node.ports import BOTH, OUT, EngineError, HasState, ImageStore, Login, ReadBytes
+from node.ports import BOTH, OUT, EngineError, ImageStore, Login, ReadBytes
+from node.replica_ports import HasState
 from node.runtime.error_groups import first_error
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup

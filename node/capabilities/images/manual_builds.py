@@ -27,7 +27,8 @@ from node.peers.rpc import (
     RpcError,
     msgpack_codec,
 )
-from node.ports import EngineError, HasState, StreamingEngine
+from node.ports import EngineError, StreamingEngine
+from node.replica_ports import HasState
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind

@@ -19,7 +19,8 @@ from node.parts import Part
 from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import find_login
 from node.plan.leader.pull_tasks import PULL_TIMEOUT_MS, TIMEOUT_MESSAGE, pulls_of_host
-from node.ports import Engine, EngineError, Unavailable
+from node.ports import Engine, EngineError
+from node.replica_ports import Unavailable
 from node.runtime.logs import name_error
 from node.runtime.wakeup import Wakeup
 from node.state.tables.pull_tasks import MAX_ERROR

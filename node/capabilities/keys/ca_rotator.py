@@ -22,7 +22,7 @@ from node.parts import Part
 from node.peers.link import Link
 from node.peers.rpc import RpcError
 from node.plan.authority import plan_ca, trusted_cas
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.wakeup import Wakeup
 from protocol.errors import ProtocolError
 from protocol.pki import (

@@ -12,7 +12,7 @@ from node.capabilities.keys.secret_keys import command_steps
 from node.model import CLUSTER_WIDE, RefusedError, SealedSecret
 from node.model.sealing import open_key, open_secret, seal_secret
 from node.plan.host.secret_keys import MakeKey, key_holders
-from node.ports import Replica, Unavailable
+from node.replica_ports import Replica, Unavailable
 from node.runtime.slices import in_slices
 from node.state.secrets import keys_of
 from protocol.errors import AuthenticityError

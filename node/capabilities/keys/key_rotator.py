@@ -28,7 +28,7 @@ from node.membership.local_identity import LocalIdentity
 from node.model import KeyRotation, RefusedError, State, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerCaller
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.steps import Steps

@@ -26,7 +26,7 @@ from node.model import (
 from node.model.sealing import copy_key, generate_key_pair, open_bytes, open_key, seal_secret
 from node.parts import Part
 from node.plan.host.secret_keys import AnyKeyTask, MakeKey, Reseal, ShareKey, secrets_steps
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.secrets import SecretRow, purpose_of

@@ -11,7 +11,7 @@ from node.consensus.ports import CipherOf
 from node.model import Change, RefusedError, State
 from node.parts import Part
 from node.plan.barrier import are_changes_paused
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.tables.resealing import digest_of

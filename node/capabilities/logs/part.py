@@ -23,7 +23,8 @@ from node.parts import Part
 from node.peers.log_search import Keepalive
 from node.peers.stream_ends import StreamEnd
 from node.peers.stream_messages import PART_BYTES, Ended, KeptLine, KeptLines, ReadKeptLogs, batch_lines
-from node.ports import EngineError, HasState, LogLine, Offload, StreamingEngine
+from node.ports import EngineError, LogLine, Offload, StreamingEngine
+from node.replica_ports import HasState
 from node.runtime.error_groups import first_error
 from node.runtime.logs import describe_error
 from node.runtime.wakeup import Wakeup

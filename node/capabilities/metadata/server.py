@@ -27,10 +27,11 @@ from node.model import Container, Service, State, host_of_node
 from node.network.overlay.address_guard import AddressGuard
 from node.parts import Part
 from node.plan.host.waking import Topic
-from node.ports import EngineError, Replica
+from node.ports import EngineError
+from node.replica_ports import Replica
 from node.runtime.turns import BurstLimiter
 from node.runtime.wakeup import Wakeup
-from node.state.rules.published import METADATA_PORT
+from node.state.resources.published import METADATA_PORT
 from protocol.ids import NodeId
 lazy from node.capabilities.metadata import plan as metadata
 lazy from node.capabilities.metadata.plan import VERSIONS, Inventory, MetadataTree

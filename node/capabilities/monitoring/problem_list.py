@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from node.capabilities.monitoring.plan.problems import find_problems
 from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem
 from node.model import State
-from node.ports import Replica
+from node.replica_ports import Replica
 from node.runtime.checkpoints import finish
 from protocol.errors import ProtocolError
 from protocol.ids import NodeId

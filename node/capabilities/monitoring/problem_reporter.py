@@ -26,7 +26,7 @@ from node.model.cluster import MAX_ONSETS
 from node.model.hosts import MAX_ALARM_TEXT, MAX_HOST_ALARMS, HostAlarm
 from node.parts import Part
 from node.plan.host.problems import READ_ONLY
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol.ids import NodeId
 from protocol.pki import Certificate
 

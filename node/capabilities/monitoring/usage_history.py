@@ -24,7 +24,8 @@ from node.capabilities.monitoring.usage_ring import UsageRing
 from node.model import Container, Host, State, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerClient, Rpc, msgpack_codec
-from node.ports import Engine, HasState, Offload, UsageCounters
+from node.ports import Engine, Offload, UsageCounters
+from node.replica_ports import HasState
 from protocol.ids import NodeId
 from protocol.messages import Kind
 

@@ -11,7 +11,8 @@ from random import Random
 from typing import Protocol
 
 from node.model import Host, OrchestratorStatus, State
-from node.ports import Connection, Offload, Replica, StreamingEngine
+from node.ports import Connection, Offload, StreamingEngine
+from node.replica_ports import Replica
 
 SNAPSHOT_REQUEST_PREFIX = b"snapshots "
 """Prefix of the requests for etcd snapshots, which a host serves without a keeper; see `kubernetes.snapshots`."""

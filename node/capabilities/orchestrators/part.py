@@ -28,7 +28,8 @@ from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, RefusedErro
 from node.parts import Part
 from node.peers.link import Link
 from node.peers.rpc import BYTES, PeerCaller, Rpc, RpcError
-from node.ports import Connection, EngineError, Offload, OrchestratorError, StreamingEngine, Unavailable
+from node.ports import Connection, EngineError, Offload, OrchestratorError, StreamingEngine
+from node.replica_ports import Unavailable
 from node.runtime.error_groups import first_error
 from node.runtime.wakeup import Wakeup
 from node.store.files import write_private

@@ -24,7 +24,7 @@ from node.model import (
 )
 from node.model.local_images import is_mutable_tag
 from node.plan.host.logins import spares_host_login
-from node.state.rules.clashes import can_start_first
+from node.state.clashes import can_start_first
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.tables.redeploys import next_number

@@ -22,7 +22,7 @@ from node.parts import Part
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, Lines, ReadLog, StreamRequest
 from node.peers.streams import StreamFailed
-from node.ports import Replica, Unavailable
+from node.replica_ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.tables.releases import MAX_LOG_LINE, MAX_LOG_LINES
 lazy from node.capabilities.redeploys.releases import ReleaseStep, give_up, plan_release

@@ -26,11 +26,11 @@ from node.model import STEADY_MS, Container, Crash, Release, Service
 from node.state.builds import is_current_version
 from node.state.jobs import has_ended, is_job
 from node.state.launch_history import version_numbered
-from node.state.resources.volumes import MOVE_LABEL, anonymous_data
 from node.state.rules.affinity import is_global
-from node.state.rules.kept_data import MAX_NAMED
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import is_container_failing, is_container_ready, is_still_initializing, unhealthy_reason
+from node.state.volumes.kept_data import MAX_NAMED
+from node.state.volumes.mounts import MOVE_LABEL, anonymous_data
 
 DEADLINE_MS = 300_000
 """Time without progress after which a release fails, unless it waits for a pull, a job or a first import."""

@@ -29,30 +29,30 @@ from node.model import (
 )
 from node.model.local_images import is_mutable_tag
 from node.state.builds import is_current_version
+from node.state.clashes import can_start_first
 from node.state.jobs import has_ended, runs_once
 from node.state.launch_history import version_numbered
 from node.state.protection import launches_in
-from node.state.resources.inherited_mounts import effective_launches
-from node.state.resources.slot_volumes import anonymous_paths
-from node.state.resources.volume_aliases import aliases_in
-from node.state.resources.volumes import (
-    anonymous_data,
-    folder_keys,
-    may_lose_data,
-    overlapping_keys,
-    sources_of,
-)
-from node.state.rules.clashes import can_start_first
-from node.state.rules.databases import is_known_server
 from node.state.rules.domains import route_of
-from node.state.rules.kept_data import abandoned_data, lacking_consent, unwritten_sources, volumes_in_use
-from node.state.rules.single_writer import is_sole_writer, write_same_data
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.health import container_health
 from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
 from node.state.tables.secret_files import secrets_by_name
 from node.state.traffic.domains import lifted_restrictions
 from node.state.units import launches_of
+from node.state.volumes.aliases import aliases_in
+from node.state.volumes.databases import is_known_server
+from node.state.volumes.inherited_mounts import effective_launches
+from node.state.volumes.kept_data import abandoned_data, lacking_consent, unwritten_sources, volumes_in_use
+from node.state.volumes.mounts import (
+    anonymous_data,
+    folder_keys,
+    may_lose_data,
+    overlapping_keys,
+    sources_of,
+)
+from node.state.volumes.single_writer import is_sole_writer, write_same_data
+from node.state.volumes.slots import anonymous_paths
 
 START_MS = 30_000
 """For how long a container without a health check counts as starting."""

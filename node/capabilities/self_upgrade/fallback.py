@@ -13,7 +13,7 @@ from node.commands import RollBackClusterUpgrade
 from node.model import RefusedError
 from node.parts import Part
 from node.plan.barrier import must_roll_back
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.wakeup import Wakeup
 
 SHOW_FAILURE = 3.0

@@ -28,7 +28,7 @@ from node.model import ClusterUpgrade, RefusedError, ReleaseArchive, host_of_nod
 from node.parts import Part
 from node.peers.rpc import RpcError
 from node.plan.barrier import is_before_barrier
-from node.ports import Replica, Unavailable
+from node.replica_ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.store.files import write_private
 from protocol.ids import NodeId

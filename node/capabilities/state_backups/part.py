@@ -49,7 +49,8 @@ from node.peers.rpc import (
     RpcError,
     msgpack_codec,
 )
-from node.ports import Offload, Replica, Unavailable
+from node.ports import Offload
+from node.replica_ports import Replica, Unavailable
 from node.runtime.logs import describe_error
 from node.runtime.wakeup import Wakeup
 from node.state.codec import encode_state

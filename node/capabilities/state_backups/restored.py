@@ -32,7 +32,8 @@ from node.peers.rpc import (
 )
 from node.plan.host.agent import pick_own
 from node.plan.host.recovery import generation_of
-from node.ports import Engine, EngineError, Offload, Replica
+from node.ports import Engine, EngineError, Offload
+from node.replica_ports import Replica
 from node.runtime.wakeup import Wakeup
 from protocol.errors import DecodeError
 from protocol.ids import NodeId

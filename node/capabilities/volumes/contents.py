@@ -16,7 +16,8 @@ from node.commands import ReportVolumes
 from node.model import RefusedError, State, Volume, host_of_node
 from node.parts import Part
 from node.plan.host.missing_data import ExpectedData
-from node.ports import Engine, EngineError, Replica, Unavailable
+from node.ports import Engine, EngineError
+from node.replica_ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.tables.volumes import is_news
 from protocol.ids import NodeId

@@ -24,9 +24,10 @@ from node.peers.rpc import (
     fan_out,
     msgpack_codec,
 )
-from node.ports import ComposeContainer, EngineError, EngineVolume, HasState, OutcomeUnknown
+from node.ports import ComposeContainer, EngineError, EngineVolume
+from node.replica_ports import HasState, OutcomeUnknown
 from node.runtime.wakeup import Wakeup
-from node.state.resources.volumes import comparable_name, is_folder
+from node.state.volumes.mounts import comparable_name, is_folder
 from protocol.messages import Kind
 
 CACHE_TTL = 1.0

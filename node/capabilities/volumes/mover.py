@@ -32,12 +32,13 @@ from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import pull_login
 from node.plan.host.missing_data import required_on_host
 from node.plan.leader.placement.arrival import check_arrival
-from node.ports import OUT, Engine, EngineError, Unavailable
+from node.ports import OUT, Engine, EngineError
+from node.replica_ports import Unavailable
 from node.runtime.error_groups import first_error
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
-from node.state.resources.migration_groups import MigrationGroup, migration_groups_on, replaced_units
 from node.state.tables.volume_moves import MAX_ERROR, open_moves
+from node.state.volumes.migration_groups import MigrationGroup, migration_groups_on, replaced_units
 from node.volume_ports import CopyPass, VolumeCopier
 from protocol.ids import NodeId
 

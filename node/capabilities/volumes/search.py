@@ -11,7 +11,7 @@ from node.capabilities.volumes.plan.search import search_commands, wanted_names
 from node.consensus.driver import Consensus
 from node.model import RefusedError
 from node.parts import Part
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 

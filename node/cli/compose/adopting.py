@@ -26,13 +26,13 @@ from node.engine.listed_containers import compose_label, data_mounts, is_from_co
 from node.model import ServiceConfig
 from node.model.hosts import DATA_SEARCH_LABEL
 from node.plan.host.spec import CLUSTER_LABEL
-from node.state.resources.inherited_mounts import effective_launches
-from node.state.resources.volume_needs import local_data
-from node.state.resources.volumes import comparable_name, is_system_path, is_within, mounts_with_targets
-from node.state.rules.databases import database_kind, server_in
 from node.state.rules.privileges import ANONYMOUS_VOLUME
-from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, exclusive_volumes
 from node.state.units import launches_of
+from node.state.volumes.databases import database_kind, server_in
+from node.state.volumes.inherited_mounts import effective_launches
+from node.state.volumes.mounts import comparable_name, is_system_path, is_within, mounts_with_targets
+from node.state.volumes.needs import local_data
+from node.state.volumes.single_writer import SHARED, VOLUMES_LABEL, exclusive_volumes
 lazy from node.cli.sockets import SocketEnded, connect_with
 lazy from node.http.parser import InvalidMessage, ResponseParser
 lazy from node.http.rendering import render_request

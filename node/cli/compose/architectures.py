@@ -10,8 +10,8 @@ from node.compose.hosts import allowed_hosts
 from node.compose.project import Project
 from node.model import ServiceConfig
 from node.model.local_images import architecture_of
-from node.state.resources.volume_needs import local_data
 from node.state.units import launches_of
+from node.state.volumes.needs import local_data
 
 
 def pick_architecture(

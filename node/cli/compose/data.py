@@ -11,8 +11,7 @@ from node.cli.names import REMOVED_STATES
 from node.compose.plan import PlanEntry
 from node.model import LaunchConfig
 from node.model.images import split_image
-from node.state.resources.volumes import is_within, may_lose_data, mounts_with_targets
-from node.state.rules.databases import (
+from node.state.volumes.databases import (
     command_line,
     data_source,
     database_kind,
@@ -21,6 +20,7 @@ from node.state.rules.databases import (
     mounted_data_directory,
     server_in,
 )
+from node.state.volumes.mounts import is_within, may_lose_data, mounts_with_targets
 
 _WITHOUT_VOLUME = re.compile(r"(?:.*/)?(?:redis:(?![1-7]\b)|valkey:).*")
 """The repositories and tags of database images that declare no VOLUME. Redis has declared one up to version 7."""

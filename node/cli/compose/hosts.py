@@ -34,11 +34,11 @@ from node.compose.pinning import find_host_dependencies, host_of, pick_common_ho
 from node.compose.project import Project, named_volumes
 from node.model import LaunchConfig, RefusedError, ServiceConfig
 from node.model.file_trees import MAGIC
-from node.state.resources.volume_needs import local_data
-from node.state.resources.volumes import is_folder, is_system_path, may_lose_data
 from node.state.rules.affinity import ON_LABEL
 from node.state.tables.secret_files import check_mounts
 from node.state.units import launches_of
+from node.state.volumes.mounts import is_folder, is_system_path, may_lose_data
+from node.state.volumes.needs import local_data
 
 ORPHANED_AFTER = 3600
 """Age in seconds from which a secret with project files is deleted if its stack does not exist.

@@ -19,9 +19,9 @@ from node.lists import abbreviate
 from node.model import LaunchConfig, ServiceConfig
 from node.model.images import split_image
 from node.model.local_images import is_local
-from node.state.resources.volume_needs import local_data
-from node.state.resources.volumes import is_within
 from node.state.units import launches_of
+from node.state.volumes.mounts import is_within
+from node.state.volumes.needs import local_data
 
 
 def offer_rename(project: Project, stack: RemoteStack, report: Report, *, only_warns: bool) -> bool:

@@ -14,8 +14,8 @@ from node.compose.project import Project
 from node.model import RefusedError
 from node.state.rules.affinity import is_global
 from node.state.rules.configs import MAX_SCALE
-from node.state.rules.single_writer import check_writers
 from node.state.service_kinds import runs_containers
+from node.state.volumes.single_writer import check_writers
 
 
 def read_scales(texts: Iterable[str]) -> dict[str, int]:

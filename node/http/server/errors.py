@@ -8,7 +8,7 @@ from math import ceil
 import msgspec
 
 from node.http.server.messages import Response
-from node.ports import OutcomeUnknown, Unavailable
+from node.replica_ports import OutcomeUnknown, Unavailable
 
 JSON = "application/json; charset=utf-8"
 

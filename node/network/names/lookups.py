@@ -25,7 +25,8 @@ from node.plan.host.lookup import (
     LookupFailed,
     LookupQuestion,
 )
-from node.ports import ContainerNetwork, EngineError, HasState
+from node.ports import ContainerNetwork, EngineError
+from node.replica_ports import HasState
 from node.runtime.logs import describe_error
 from protocol.ids import NodeId
 from protocol.messages import Kind

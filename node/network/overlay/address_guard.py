@@ -18,7 +18,8 @@ from node.model import Host, State, host_of_node
 from node.parts import Part
 from node.plan.host.bridge_rules import BridgeLink, BridgeRules
 from node.plan.host.isolation import HostIsolation, has_isolated_stacks, plan_isolation
-from node.ports import EngineContainer, EngineError, Offload, Replica
+from node.ports import EngineContainer, EngineError, Offload
+from node.replica_ports import Replica
 from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
 

@@ -17,7 +17,7 @@ from node.network.overlay.address_guard import ContainerRun, FoundPorts
 from node.network.overlay.overlay import FAILURES, Overlay
 from node.plan.host.bridge_rules import BridgeLink, BridgeRules, render_tables
 from node.plan.host.overlay_rules import BRIDGE_TABLE, digest
-from node.state.rules.published import METADATA_PORT
+from node.state.resources.published import METADATA_PORT
 
 NUD_NOARP, NTF_MASTER, NTF_STICKY = 0x40, 0x04, 0x40
 """From linux/neighbour.h: a static entry, in the bridge's table, that never moves to another port."""

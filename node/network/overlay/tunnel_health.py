@@ -17,7 +17,7 @@ from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
 from node.plan.host.overlay_model import gateway_of
 from node.plan.tunnel_health import pick_probe_targets
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol.ids import NodeId
 
 PROBE_INTERVAL = 10.0

@@ -56,14 +56,14 @@ from node.plan.host.twins import Twins, TwinWait
 from node.plan.leader.builder import MAX_MESSAGE, Failure
 from node.ports import NO_PROGRAM, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, runs_once, should_restart
-from node.state.resources.inherited_mounts import InheritedMounts
-from node.state.resources.slot_volumes import UNTRACKED_VOLUME_WARNING, limit_anonymous_volumes
-from node.state.resources.volume_claims import hold_applies
-from node.state.resources.volumes import may_lose_data
 from node.state.rules.privileges import PULL_LABEL
-from node.state.rules.single_writer import exclusive_volumes
 from node.state.tables.drains import as_enforced
 from node.state.units import unit_dependencies
+from node.state.volumes.claims import hold_applies
+from node.state.volumes.inherited_mounts import InheritedMounts
+from node.state.volumes.mounts import may_lose_data
+from node.state.volumes.single_writer import exclusive_volumes
+from node.state.volumes.slots import UNTRACKED_VOLUME_WARNING, limit_anonymous_volumes
 from node.steps import Steps, finish
 
 STEADY_MS = 30_000

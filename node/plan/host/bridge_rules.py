@@ -16,7 +16,7 @@ from dns.zone import NAMESERVER_ADDRESS
 from node.plan.host.isolation import HostIsolation
 from node.plan.host.overlay_model import gateway_of
 from node.plan.host.overlay_rules import BRIDGE_TABLE, ISOLATION_TABLE
-from node.state.rules.published import METADATA_PORT
+from node.state.resources.published import METADATA_PORT
 from node.state.traffic.vips import VIP_NETWORK
 
 

@@ -9,8 +9,7 @@ from typing import NamedTuple
 
 from node.model import Container
 from node.model.images import split_image
-from node.state.resources.volumes import is_folder, is_on_network, is_within, overlap
-from node.state.rules.databases import (
+from node.state.volumes.databases import (
     command_line,
     data_location,
     database_kind,
@@ -19,7 +18,8 @@ from node.state.rules.databases import (
     possible_data_sources,
     server_in,
 )
-from node.state.rules.single_writer import accepts_writers, written_sources
+from node.state.volumes.mounts import is_folder, is_on_network, is_within, overlap
+from node.state.volumes.single_writer import accepts_writers, written_sources
 
 
 class _Place(NamedTuple):

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from node.model import Container, State, Volume
 from node.ports import DataFacts
-from node.state.resources.volumes import is_folder, is_within, may_lose_data
 from node.state.rules.engine import required_sources
+from node.state.volumes.mounts import is_folder, is_within, may_lose_data
 
 DATA_IS_MISSING = "data is missing"
 """How the message about lost data begins."""

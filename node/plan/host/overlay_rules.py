@@ -7,7 +7,7 @@ routes are. `node/network/overlay/firewall.py` loads the text; nothing here runs
 from hashlib import sha256
 
 from node.plan.host.overlay_model import OverlayConfig
-from node.state.rules.published import METADATA_PORT
+from node.state.resources.published import METADATA_PORT
 from protocol.probe import MAGIC
 
 TABLE = "inet corral"

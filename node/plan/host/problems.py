@@ -12,7 +12,7 @@ from typing import Literal
 import msgspec
 
 from node.model import Host, State
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from protocol.ids import NodeId
 
 LABEL = "corral.trouble"

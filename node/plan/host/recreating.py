@@ -6,7 +6,7 @@ Pure. `row` is the container in the state, and `there` what Docker lists for it.
 from node.model import Container, State
 from node.plan.host.isolation import has_only_internal_networks
 from node.ports import EngineContainer
-from node.state.resources.slot_volumes import limit_anonymous_volumes
+from node.state.volumes.slots import limit_anonymous_volumes
 
 
 def can_escape_isolation(state: State, row: Container, there: EngineContainer) -> bool:

@@ -13,15 +13,15 @@ from node.model import Container, LaunchConfig, PortBinding, State
 from node.plan.host.isolation import has_only_internal_networks
 from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
-from node.state.resources.standbys import standby_of
-from node.state.resources.volumes import may_lose_data
+from node.state.resources.published import effective_binding
 from node.state.rules.affinity import is_global
 from node.state.rules.engine import MAX_HOSTNAME, uses_cluster_dns, without_no_create
 from node.state.rules.privileges import requests_api_key
-from node.state.rules.published import effective_binding
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, is_built_in_balancer
 from node.state.traffic.listeners import listeners_of
 from node.state.units import PRIMARY_LAUNCH_CONFIG
+from node.state.volumes.mounts import may_lose_data
+from node.state.volumes.standbys import standby_of
 
 OVERLAY_NETWORK = "corral"
 """The engine's name for the overlay's bridge network."""

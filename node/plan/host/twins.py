@@ -12,9 +12,9 @@ from node.model import Container, State
 from node.plan.host.data_writers import DataWriter, contested_data, may_prove_twin
 from node.ports import EngineContainer
 from node.state.jobs import ONE_OFF_LABEL, is_wanted
-from node.state.resources.inherited_mounts import InheritedMounts
-from node.state.resources.volumes import shared_folders
-from node.state.rules.databases import SECOND_SERVER_ADVICE
+from node.state.volumes.databases import SECOND_SERVER_ADVICE
+from node.state.volumes.inherited_mounts import InheritedMounts
+from node.state.volumes.mounts import shared_folders
 from node.steps import Steps
 
 REPORT_DELAY_MS = 15_000

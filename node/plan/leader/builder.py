@@ -16,9 +16,9 @@ from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.placement.staying import AwaitedJobs
 from node.state.indexes import NameIndex
 from node.state.resources.allocations import Allocations
-from node.state.resources.volume_index import VolumeIndex
-from node.state.resources.volume_needs import VolumeUnit
-from node.state.resources.volume_users import blank_volume, bound_volume
+from node.state.volumes.index import VolumeIndex
+from node.state.volumes.needs import VolumeUnit
+from node.state.volumes.users import blank_volume, bound_volume
 from node.steps import Steps
 from protocol.ids import NodeId
 

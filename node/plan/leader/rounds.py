@@ -27,9 +27,9 @@ from node.plan.leader.services.lifecycle import plan_container, plan_service, pl
 from node.plan.leader.timers import plan_rewind
 from node.state.resources.allocations import Allocations
 from node.state.resources.reservations import capacity_of
-from node.state.resources.volume_index import VolumeIndex
 from node.state.rules.affinity import is_global
 from node.state.units import launches_of
+from node.state.volumes.index import VolumeIndex
 from node.steps import Steps, finish
 from protocol.ids import NodeId
 

@@ -13,7 +13,7 @@ from node.commands import EndClusterUpgrade, GiveUpgradeTurn
 from node.model import ClusterUpgrade, Host, State
 from node.model.hosts import SILENT_ENGINE
 from node.plan.barrier import is_before_barrier
-from node.ports import ConsensusView, MemberView
+from node.replica_ports import ConsensusView, MemberView
 from protocol.ids import NodeId
 
 STEP_TIMEOUT_MS = 600_000

@@ -1,1 +1,1 @@
-"""What containers hold on their hosts: addresses, ports, memory, volumes."""
+"""What containers hold on their hosts: addresses, ports, memory."""

@@ -32,9 +32,9 @@ from node.model import (
     Stack,
     Standby,
 )
+from node.state.resources.published import wanted_ports
 from node.state.rules.affinity import RULE_PREFIX
 from node.state.rules.configs import MAX_LABEL
-from node.state.rules.published import wanted_ports
 from node.state.units import launches_of
 
 MAX_VALUES = 4096

@@ -15,10 +15,10 @@ from node.model import LaunchConfig, RefusedError
 from node.model.casing import lowercase
 from node.model.images import image_name_error
 from node.state.resources.ports import LAST_PORT
+from node.state.resources.published import find_duplicate_port, parse_port
 from node.state.rules.health_checks import check_health_check
 from node.state.rules.options import RANGES
 from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL, requests_api_key
-from node.state.rules.published import find_duplicate_port, parse_port
 
 MAX_SERVICES = 1000
 """Most services of a stack that is deployed: a release is one command, which every node applies without a pause."""

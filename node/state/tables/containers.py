@@ -42,17 +42,9 @@ from node.state.handlers import handles
 from node.state.jobs import kind_of_stop, launch_of_run, should_auto_remove
 from node.state.resources.addresses import container_subnet, next_address
 from node.state.resources.ports import LAST_PORT
+from node.state.resources.published import find_duplicate_port, own_port_name, port_text, satisfies_spec, wanted_ports
 from node.state.resources.reservations import capacity_of, reserved_by, reserved_on
-from node.state.resources.slot_volumes import limit_anonymous_volumes, may_leave_data
-from node.state.resources.volume_needs import VolumeUnit
-from node.state.resources.volume_users import (
-    attach_volumes,
-    detach_volumes,
-    inherit_anonymous_volumes,
-    with_anonymous_rows,
-)
 from node.state.rules.affinity import is_global
-from node.state.rules.binding import VolumeBinder
 from node.state.rules.configs import (
     MAX_SCALE,
     check_container_name,
@@ -60,8 +52,6 @@ from node.state.rules.configs import (
     check_launch,
 )
 from node.state.rules.engine import check_for_engine
-from node.state.rules.published import find_duplicate_port, own_port_name, port_text, satisfies_spec, wanted_ports
-from node.state.rules.single_writer import may_overlap, why_old_stops_first
 from node.state.service_states import STATE_TRAITS
 from node.state.sidekick_upgrades import attach_sidekicks, may_keep_primary
 from node.state.tables.drains import may_share_slot, with_effective_desired
@@ -73,6 +63,16 @@ from node.state.tables.secret_files import check_secrets
 from node.state.tables.services import check_published, check_requested_host, live_service
 from node.state.txn import Txn
 from node.state.units import check_standalone, resolve_sidekick_name
+from node.state.volumes.binding import VolumeBinder
+from node.state.volumes.needs import VolumeUnit
+from node.state.volumes.single_writer import may_overlap, why_old_stops_first
+from node.state.volumes.slots import limit_anonymous_volumes, may_leave_data
+from node.state.volumes.users import (
+    attach_volumes,
+    detach_volumes,
+    inherit_anonymous_volumes,
+    with_anonymous_rows,
+)
 
 SHORT_RUN_MS = 600_000
 """An exit with code 0 counts in `Container.completions` only if the container ran for less than this.

@@ -10,10 +10,10 @@ import msgspec
 from node.commands import AddContainer, DelayMove, DrainHost, MoveContainer, StopDrainedHost
 from node.model import Container, Done, Drain, Host, RefusedError
 from node.state.handlers import handles
-from node.state.resources.inherited_mounts import InheritedMounts
-from node.state.resources.volume_claims import why_held
 from node.state.tables.hosts import live_host
 from node.state.txn import Txn
+from node.state.volumes.claims import why_held
+from node.state.volumes.inherited_mounts import InheritedMounts
 
 MAX_DEADLINE_MS = 30 * 24 * 3600 * 1000
 """Longest allowed time from the request of a drain to its deadline, at which remaining containers are stopped."""

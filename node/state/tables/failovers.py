@@ -11,10 +11,10 @@ from msgspec.structs import replace
 from node.commands import CancelVolumeMove, FailOverStack
 from node.model import Done, Host, RefusedError, Remedy, VolumeMove, VolumeTask
 from node.state.handlers import handles
-from node.state.resources.standbys import StandbyView, is_sole_copy
 from node.state.tables.standbys import live_standby
 from node.state.tables.volume_moves import add_move, cancel_volume_move
 from node.state.txn import Txn
+from node.state.volumes.standbys import StandbyView, is_sole_copy
 
 
 @handles(FailOverStack)

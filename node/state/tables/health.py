@@ -17,11 +17,11 @@ from node.model import Container, Done, Health, Host, RefusedError, Service, Ser
 from node.state.handlers import handles
 from node.state.jobs import has_ended
 from node.state.launch_history import version_numbered
-from node.state.resources.volumes import may_lose_data, sources_of
 from node.state.rules.domains import target_ports
 from node.state.tables.hosts import host_by_node
 from node.state.traffic.traefik import read_labels
 from node.state.txn import Txn
+from node.state.volumes.mounts import may_lose_data, sources_of
 
 OBSERVERS = 3
 """Number of hosts that check each container."""

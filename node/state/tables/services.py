@@ -31,9 +31,7 @@ from node.model import (
 )
 from node.model.casing import lowercase
 from node.state.handlers import handles
-from node.state.resources.service_ports import with_public_ports
-from node.state.resources.volume_users import release_unused
-from node.state.resources.volumes import shared_folders
+from node.state.resources.published import check_dns_port, check_metadata_address, has_address, wanted_ports
 from node.state.rules.backups import backup_labels, check_backup_settings
 from node.state.rules.configs import (
     MAX_LABEL,
@@ -47,10 +45,9 @@ from node.state.rules.configs import (
 from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
 from node.state.rules.networks import check_networks
-from node.state.rules.published import check_dns_port, check_metadata_address, has_address, wanted_ports
 from node.state.rules.schedules import check_scheduled_job
-from node.state.rules.single_writer import check_writers, is_shared
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
+from node.state.service_ports import with_public_ports
 from node.state.service_states import ACTION_PHRASES, STATE_TRAITS, ServiceAction, states_allowing
 from node.state.tables.health import RELAPSE_MS, is_container_failing
 from node.state.tables.registries import check_pull_login
@@ -61,6 +58,9 @@ from node.state.traffic.external import check_external
 from node.state.traffic.selectors import check_selector
 from node.state.txn import Txn
 from node.state.units import check_unit, join_ports, launches_of, split_ports
+from node.state.volumes.mounts import shared_folders
+from node.state.volumes.single_writer import check_writers, is_shared
+from node.state.volumes.users import release_unused
 
 MAX_NAMED_HOSTS, MAX_NAMED_ADDRESSES = 5, 4
 """How many hosts, and how many addresses of each host, the error message of `check_published` lists."""

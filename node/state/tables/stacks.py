@@ -35,7 +35,6 @@ from node.model import (
 )
 from node.model.casing import lowercase
 from node.state.handlers import handles
-from node.state.resources.volume_aliases import rename_with_stack
 from node.state.rules.configs import MAX_LABEL, RESERVED_STACK_NAMES, check_name
 from node.state.secrets import drop_unused_keys
 from node.state.tables.environments import live_environment
@@ -45,6 +44,7 @@ from node.state.tables.stack_secrets import add_secrets, drop_unused_stack_secre
 from node.state.tables.standbys import set_standby
 from node.state.txn import Txn
 from node.state.units import launches_of
+from node.state.volumes.aliases import rename_with_stack
 
 
 def live_stack(txn: Txn, stack_id: int) -> Stack:

@@ -9,9 +9,9 @@ from node.commands import ReportSnapshot, ReportStandbyCopy, ReportStandbyError
 from node.model import Done, Host, PoolSnapshot, RefusedError, Stack, Standby, StandbyCopy, VolumeTask
 from node.model.standbys import MAX_STANDBY_SECONDS, MIN_STANDBY_SECONDS
 from node.state.handlers import handles
-from node.state.resources.standbys import StandbyView, standby_of, volumes_in_snapshots
 from node.state.tables.hosts import host_by_node
 from node.state.txn import Txn
+from node.state.volumes.standbys import StandbyView, standby_of, volumes_in_snapshots
 
 RECENT_SNAPSHOTS = 5
 """How many of its latest snapshots a primary keeps."""

@@ -48,23 +48,16 @@ from node.model import (
 )
 from node.model.casing import lowercase
 from node.state.builds import is_current_version, needed_builds
+from node.state.clashes import check_start_first
 from node.state.handlers import HANDLERS, handles
 from node.state.jobs import has_ended
 from node.state.launch_history import check_unchanged_since, earlier_launches, version_numbered, with_launch
 from node.state.resources.domain_claims import is_leaving
-from node.state.resources.service_ports import keep_public_ports
-from node.state.resources.slot_volumes import anonymous_paths
-from node.state.resources.volume_aliases import aliases_in
-from node.state.resources.volume_users import release_unused
-from node.state.resources.volumes import shared_folders
 from node.state.rules.affinity import is_global
-from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
-from node.state.rules.kept_data import MAX_NAMED, abandoned_data, data_name, lacking_consent, unwritten_sources
-from node.state.rules.postgres_versions import POSTGRES_ADVICE, why_data_is_unreadable
 from node.state.rules.schedules import check_scheduled_job
-from node.state.rules.single_writer import check_successor, check_writers, may_overlap, why_old_stops_first
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
+from node.state.service_ports import keep_public_ports
 from node.state.service_states import (
     ACTION_PHRASES,
     STATE_TRAITS,
@@ -90,6 +83,13 @@ from node.state.tables.standbys import set_standby
 from node.state.traffic.balancers import check_balancer
 from node.state.txn import Txn
 from node.state.units import check_unit, launches_of
+from node.state.volumes.aliases import aliases_in
+from node.state.volumes.kept_data import MAX_NAMED, abandoned_data, data_name, lacking_consent, unwritten_sources
+from node.state.volumes.mounts import shared_folders
+from node.state.volumes.postgres_versions import POSTGRES_ADVICE, why_data_is_unreadable
+from node.state.volumes.single_writer import check_successor, check_writers, may_overlap, why_old_stops_first
+from node.state.volumes.slots import anonymous_paths
+from node.state.volumes.users import release_unused
 
 MAX_INTERVAL_MS = 24 * 60 * 60 * 1000
 """Upper limit on the pause between batches, the timeout for an automatic rollback, and the monitoring time."""

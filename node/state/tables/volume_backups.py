@@ -26,18 +26,18 @@ from node.model.volume_backups import CANCELED
 from node.state.handlers import handles
 from node.state.host_removal import MAX_NAMED, data_on_host, describe_data
 from node.state.rescued_pins import repinned_launch, repinned_services
-from node.state.resources.migration_groups import rehomed
-from node.state.resources.slot_volumes import MAX_PATH
-from node.state.resources.standbys import find_in_pools
-from node.state.resources.volume_claims import check_unclaimed
-from node.state.resources.volume_users import new_volume
-from node.state.resources.volumes import MAX_NAME, VOLUME_NAME, is_folder, is_within, read_mounts, shared_folders
 from node.state.rules.affinity import allows_host
 from node.state.rules.backups import MAX_COMMAND
 from node.state.tables.backup_repositories import record_check, repository_of, required_repository
 from node.state.tables.environments import live_environment
 from node.state.tables.hosts import host_by_node, remove_host
 from node.state.txn import Txn
+from node.state.volumes.claims import check_unclaimed
+from node.state.volumes.migration_groups import rehomed
+from node.state.volumes.mounts import MAX_NAME, VOLUME_NAME, is_folder, is_within, read_mounts, shared_folders
+from node.state.volumes.slots import MAX_PATH
+from node.state.volumes.standbys import find_in_pools
+from node.state.volumes.users import new_volume
 
 MAX_TASKS = 1000
 """Maximum number of tasks stored per environment."""

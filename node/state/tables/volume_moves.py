@@ -17,7 +17,11 @@ from node.model import Container, Done, Hold, Host, RefusedError, Service, Volum
 from node.state.handlers import handles
 from node.state.jobs import without_host
 from node.state.rescued_pins import repinned_services
-from node.state.resources.migration_groups import (
+from node.state.tables.hosts import host_by_node, live_host
+from node.state.tables.standbys import swap_roles
+from node.state.txn import Txn
+from node.state.volumes.claims import check_unclaimed
+from node.state.volumes.migration_groups import (
     MigrationGroup,
     after_move,
     check_hosts,
@@ -26,12 +30,8 @@ from node.state.resources.migration_groups import (
     migration_groups_on,
     replaced_units,
 )
-from node.state.resources.standbys import carrying_stack, needed_beside, standby_of
-from node.state.resources.volume_claims import check_unclaimed
-from node.state.resources.volume_users import detach_volumes
-from node.state.tables.hosts import host_by_node, live_host
-from node.state.tables.standbys import swap_roles
-from node.state.txn import Txn
+from node.state.volumes.standbys import carrying_stack, needed_beside, standby_of
+from node.state.volumes.users import detach_volumes
 
 MAX_MOVES = 32
 """Maximum number of moves stored per source host, including finished ones, and of moves to one target."""

@@ -1,6 +1,6 @@
 """Command handlers for volumes: searches, the reports of hosts, and what users bind, rename and forget.
 
-Placing a container binds its volumes: node.state.resources.volume_users.
+Placing a container binds its volumes: node.state.volumes.users.
 """
 
 import re
@@ -19,15 +19,15 @@ from node.commands import (
 )
 from node.model import Container, Done, Host, RefusedError, Service, Volume, VolumeTask
 from node.state.handlers import handles
-from node.state.resources.volume_aliases import set_aliases
-from node.state.resources.volume_claims import check_unclaimed
-from node.state.resources.volume_needs import VolumeUnit
-from node.state.resources.volume_users import as_kept, new_volume
-from node.state.resources.volumes import MAX_NAME, VOLUME_NAME, service_exists
 from node.state.tables.containers import set_container_desired
 from node.state.tables.environments import live_environment
 from node.state.tables.hosts import host_by_node, live_host
 from node.state.txn import Txn
+from node.state.volumes.aliases import set_aliases
+from node.state.volumes.claims import check_unclaimed
+from node.state.volumes.mounts import MAX_NAME, VOLUME_NAME, service_exists
+from node.state.volumes.needs import VolumeUnit
+from node.state.volumes.users import as_kept, new_volume
 
 
 @handles(RecordVolumeSearch)

@@ -14,7 +14,7 @@ from node.model.launch import HASH_LABEL
 TEXT_TABLES: tuple[Table, ...] = ("stacks", "services", "containers", "git_sources", "audit_log")
 """The tables whose rows have private texts."""
 PUBLIC_VARIABLES = frozenset({"PGDATA"})
-"""Variables whose values the handlers read: node.state.rules.databases."""
+"""Variables whose values the handlers read: node.state.volumes.databases."""
 
 _PRIVATE = ("variables", "docker_compose", "rancher_compose")
 """Fields that are private in every type; rows and commands share them."""

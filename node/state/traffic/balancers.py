@@ -25,7 +25,7 @@ from node.model import (
     Stickiness,
 )
 from node.state.resources.ports import LAST_PORT
-from node.state.rules.published import find_duplicate_port, wanted_ports
+from node.state.resources.published import find_duplicate_port, wanted_ports
 from node.state.traffic.certificates import names_served_with
 from node.state.traffic.listeners import check_host_and_path, listeners_of, parse_link_rule, ssl_ports
 from node.state.traffic.port_rules import MAX_PORT_RULES, each_rule, own_rules

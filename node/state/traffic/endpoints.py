@@ -12,7 +12,7 @@ import msgspec
 from dns.zone import DEFAULT_DOMAIN, MAX_NAME_CHARS
 from node.model import CatalogSource, Container, DnsProvider, GitSource, LaunchConfig, LoginProvider, Service
 from node.model.casing import lowercase
-from node.state.rules.published import wanted_ports
+from node.state.resources.published import wanted_ports
 from node.state.traffic.listeners import parse_link_rule
 from node.state.traffic.traefik import read_labels
 

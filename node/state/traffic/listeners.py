@@ -15,7 +15,7 @@ import msgspec
 from node.model import LaunchConfig, ListenerProtocol
 from node.model.casing import lowercase
 from node.state.resources.ports import LAST_PORT
-from node.state.rules.published import parse_port
+from node.state.resources.published import parse_port
 
 SSL_PORTS_LABEL = "io.rancher.loadbalancer.ssl.ports"
 """The balancer's label that lists the listener ports on which it terminates TLS, separated by commas."""

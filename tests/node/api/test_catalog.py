@@ -9,7 +9,7 @@ import pytest
 from node.api.catalog.answers import MAX_FILE_BYTES
 from node.capabilities.catalog.templates.reading import read_catalog
 from node.capabilities.catalog.templates.template import OpenCatalog
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from tests.fakes.replica import FakeReplica
 from tests.fakes.templates import COMPOSE, template_version
 from tests.node.api.client import BASE, Client

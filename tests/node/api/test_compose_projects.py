@@ -9,7 +9,7 @@ from node import commands as c
 from node.api.compose_projects import MAX_NAMED
 from node.compose.project import HASH
 from node.ports import ComposeContainer
-from node.state.resources.volume_users import blank_volume
+from node.state.volumes.users import blank_volume
 from tests.fakes.states import grown, node_id, with_stack
 from tests.fakes.volume_site import PROJECT, Site
 

@@ -14,7 +14,8 @@ from node.api.metrics.series import Scrape
 from node.capabilities.monitoring.plan.problems.problem import Problem, ProblemSubject
 from node.http.server.messages import Request
 from node.model import DEFAULT_ENVIRONMENT_ID, State
-from node.ports import MemberView, UsageCounters
+from node.ports import UsageCounters
+from node.replica_ports import MemberView
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.states import only_host
 from tests.fakes.steps import LONGEST, StepClock

@@ -13,7 +13,8 @@ from node.consensus.driver import Consensus
 from node.http.server.errors import ApiError
 from node.membership.api_certificate import ActiveCertificate
 from node.model import RefusedError
-from node.ports import EngineError, Unavailable
+from node.ports import EngineError
+from node.replica_ports import Unavailable
 from protocol.ids import NodeId
 from protocol.raft.messages import make_config
 from tests.fakes.states import grown, launch, node_id

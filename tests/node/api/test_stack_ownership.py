@@ -8,7 +8,7 @@ from node import commands as c
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.state_machine import StateMachine
 from node.model import Confinement, ImageBuild
-from node.state.resources.volume_users import blank_volume
+from node.state.volumes.users import blank_volume
 from tests.fakes.states import launch
 from tests.node.api.client import make_service
 from tests.node.api.test_key_limits import use_new_key

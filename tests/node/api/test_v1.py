@@ -12,7 +12,7 @@ from node.http.server.errors import ApiError
 from node.model import Host, RefusedError
 from node.model.hosts import HostAlarm
 from node.plan.leader.quotas.limits import SETTING
-from node.ports import MemberView, Unavailable
+from node.replica_ports import MemberView, Unavailable
 from protocol.ids import NodeId
 from tests.fakes.replica import ME, START, FakeReplica
 from tests.node.api.client import BASE, Client, make_service, make_stack

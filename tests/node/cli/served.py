@@ -37,7 +37,8 @@ from node.model import STEADY_MS, Done, RefusedError, State
 from node.peers.rpc import LinkDownError
 from node.peers.streams import Streams
 from node.plan.leader.rounds import ClusterView
-from node.ports import ContainerSpec, EngineContainer, MemberView
+from node.ports import ContainerSpec, EngineContainer
+from node.replica_ports import MemberView
 from node.state.tables.health import container_health
 from protocol.ids import NodeId
 from tests.fakes.lookups import FakeLookups

@@ -16,7 +16,7 @@ from node.cli.client import ApiFailure, Client, failure_of, fetch_join_info
 from node.cli.errors import CliError
 from node.cli.reach import Target
 from node.commands import CreateStack
-from node.ports import OutcomeUnknown
+from node.replica_ports import OutcomeUnknown
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 

@@ -9,7 +9,7 @@ from node.compose.project import NamedLink
 from node.compose.read import ComposeFile, ComposeInput, read_project
 from node.model import ExternalTarget, ServiceConfig
 from node.state.jobs import runs_once
-from node.state.rules.single_writer import has_data_per_host
+from node.state.volumes.single_writer import has_data_per_host
 
 
 def cloned(services: str, more: str = "", **given: Any) -> ClonePlan:

@@ -22,7 +22,7 @@ from node.consensus.crash_loop import (
 )
 from node.consensus.driver import Consensus
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol.ids import Index, Term
 from protocol.raft.messages import Entry, EntryKind, VoteRequest, encode_message
 from protocol.raft.vocabulary import SavedState

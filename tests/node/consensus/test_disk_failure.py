@@ -11,7 +11,7 @@ from node.consensus.disk_failure import BACKOFF_RESET_AFTER, FIRST_RETRY, LAST_R
 from node.consensus.driver import Consensus
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError
 from node.plan.leader.quotas.log_limit import LAST_RETRY as LAST_SNAPSHOT_RETRY
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.supervisor import FIRST_WAIT
 from protocol.ids import Index, Term
 from protocol.raft.messages import (

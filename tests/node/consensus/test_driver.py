@@ -28,7 +28,7 @@ from node.consensus.snapshots import EVERY_BYTES
 from node.migrations.cores import FoldError
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State, history_id
 from node.peers.rpc import PeerCaller
-from node.ports import OutcomeUnknown, Unavailable
+from node.replica_ports import OutcomeUnknown, Unavailable
 from node.state.codec import encode_state, state_digest
 from node.store.errors import NewerStateError
 from protocol.errors import DecodeError

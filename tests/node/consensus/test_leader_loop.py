@@ -24,7 +24,7 @@ from node.model import DEFAULT_ENVIRONMENT_ID, Done, RefusedError, Schedule
 from node.plan.leader.hosts import LOST_AFTER
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import ClusterView, Planner
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.runtime.slices import SLICE, in_slices
 from node.steps import Steps
 from protocol.ids import Index, NodeId

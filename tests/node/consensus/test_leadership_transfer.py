@@ -12,7 +12,7 @@ from node.consensus.leadership_transfer import TRANSFER
 from node.model import RefusedError, host_of_node
 from node.peers.rpc import PeerCaller
 from node.plan.leader.hosts import DOWN_AFTER
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind, TransferReply, encode as encode_record

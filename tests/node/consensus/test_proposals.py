@@ -14,7 +14,7 @@ from node.consensus.forwarder import MAX_SHARED, MAX_SHARED_BYTES, SUBMIT, SUBMI
 from node.consensus.proposals import Proposals, QueuedProposal, encode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, Refused, RefusedError, State
 from node.peers.rpc import LinkDownError, PeerCaller
-from node.ports import OutcomeUnknown, Unavailable
+from node.replica_ports import OutcomeUnknown, Unavailable
 from node.state.recent import MAX_RECENT
 from protocol.ids import NodeId
 from protocol.messages import Kind, Submit, SubmitReply, decode_submit, encode as encode_record

@@ -7,7 +7,7 @@ from trio.testing import MockClock
 from node.commands import CreateStack
 from node.model import DEFAULT_ENVIRONMENT_ID
 from node.peers.rpc import PeerCaller
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol.errors import DecodeError
 from protocol.ids import Index, Term
 from protocol.messages import Kind, decode_index, encode_index

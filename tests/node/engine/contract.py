@@ -15,8 +15,8 @@ from node.engine.inspecting import NAME_LABEL
 from node.model import PortBinding
 from node.ports import USES_LABEL, ContainerSpec, DataFacts, Engine, EngineContainer, EngineError, EngineVolume
 from node.state.jobs import START_ONCE
-from node.state.resources.slot_volumes import MAX_ANONYMOUS
-from node.state.resources.volumes import MOVE_LABEL
+from node.state.volumes.mounts import MOVE_LABEL
+from node.state.volumes.slots import MAX_ANONYMOUS
 from tests.fakes.states import launch
 
 

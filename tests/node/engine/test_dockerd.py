@@ -28,7 +28,7 @@ from node.engine.stopping import STOPS_AT_ONCE
 from node.model import DeviceRequest, LaunchConfig, PortBinding, Ulimit
 from node.ports import ContainerSpec, EngineContainer, EngineError, NetworkSpec
 from node.state.jobs import START_ONCE
-from node.state.resources.slot_volumes import MAX_ANONYMOUS
+from node.state.volumes.slots import MAX_ANONYMOUS
 from tests.fakes.states import launch
 from tests.node.engine.given import ARRIVES, NOT_FOR_DOCKER, TRIED_ALONE, VALUES
 

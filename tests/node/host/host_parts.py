@@ -19,7 +19,7 @@ from node.membership.admission import Admission, RenewalRequest
 from node.membership.certificate_renewal import CertificateRenewal
 from node.membership.local_identity import LocalIdentity
 from node.peers.credentials import TlsContexts
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from node.store.identity import DataFolder, Identity
 from protocol.ids import Index, NodeId, Term
 from protocol.pki import (

@@ -21,7 +21,7 @@ from node.membership.api_certificate import (
     check_files,
     load_files,
 )
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from protocol.ids import NodeId
 from protocol.pki import Certificate, certificate_to_der, certificate_to_pem, issue_api, key_to_pem, new_csr, new_key
 from tests.node.peers.certificates import NOW, authority, ca_pem

@@ -17,9 +17,9 @@ from node.migrations.formats.chain import migrate_snapshot
 from node.migrations.reading import read_snapshot
 from node.model import TABLES
 from node.plan.barrier import EXCHANGED_COMMANDS, FIRST_EXCHANGING_FORMAT
-from node.ports import Unavailable
+from node.replica_ports import Unavailable
 from node.state.codec import encode_state
-from node.state.resources.volumes import is_within, shared_folders
+from node.state.volumes.mounts import is_within, shared_folders
 from node.store.log import LogStore
 from node.store.threaded import ThreadedStore
 from scripts.buildlib.cores import RELEASES

@@ -23,8 +23,8 @@ from node.ports import EngineVolume
 from node.state.apply import apply
 from node.state.codec import decode_state
 from node.state.resources.allocations import Allocations
-from node.state.resources.volume_needs import VolumeUnit
-from node.state.resources.volumes import is_within
+from node.state.volumes.mounts import is_within
+from node.state.volumes.needs import VolumeUnit
 from scripts.buildlib.cores import RELEASES
 from scripts.lightlib.releases import unpack_commit
 from tests.fakes.states import done

@@ -23,8 +23,8 @@ from node.capabilities.balancers.plan.targets import (
 )
 from node.model import NO_OPTIONS, BalancerConfig, Domain, DomainOptions, PortRule, Service, State, Stickiness
 from node.state.resources.ports import LAST_PORT
+from node.state.resources.published import METADATA_PORT
 from node.state.rules.domains import find_domain_fault, is_wildcard, wildcard_over
-from node.state.rules.published import METADATA_PORT
 from node.state.traffic.certificates import ServedCertificate, challenge_thumbprint, served_certificates
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, api_domains, domains_of
 from node.state.traffic.port_rules import port_rules

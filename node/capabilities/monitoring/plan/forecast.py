@@ -20,13 +20,13 @@ from node.state.apply import apply
 from node.state.host_removal import is_only_control, why_needed
 from node.state.jobs import has_ended
 from node.state.resources.allocations import Allocations
-from node.state.resources.standbys import all_standbys
-from node.state.resources.volumes import MOVE_LABEL, is_folder, is_within, shared_folders, sources_of
 from node.state.rules.affinity import is_global
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import container_health
 from node.state.traffic.certificates import encoded_address
 from node.state.traffic.domains import domains_of
+from node.state.volumes.mounts import MOVE_LABEL, is_folder, is_within, shared_folders, sources_of
+from node.state.volumes.standbys import all_standbys
 from node.steps import finish
 from protocol.ids import NodeId
 lazy from node.capabilities.monitoring.plan.simulation import settle

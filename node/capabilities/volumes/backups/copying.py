@@ -42,10 +42,11 @@ from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, unc
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import LIVE_WARNING, LOCKED
 from node.plan.host.missing_data import required_on_host
-from node.ports import EngineError, Offload, StreamingEngine, Unavailable
+from node.ports import EngineError, Offload, StreamingEngine
+from node.replica_ports import Unavailable
 from node.runtime.slices import in_slices
 from node.sizes import render_size
-from node.state.resources.volumes import is_folder
+from node.state.volumes.mounts import is_folder
 from node.volume_ports import VolumeFiles
 lazy from node.engine.pools.links import share_generation
 lazy from node.engine.pools.pool import frozen

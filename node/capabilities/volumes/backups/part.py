@@ -28,12 +28,13 @@ from node.config import Folders
 from node.model import Host, RefusedError, VolumeTask, host_of_node
 from node.model.volume_backups import CANCELED, LOCKED, REPLACING
 from node.parts import Part
-from node.ports import EngineError, Offload, Replica, StreamingEngine, Unavailable
+from node.ports import EngineError, Offload, StreamingEngine
+from node.replica_ports import Replica, Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
-from node.state.resources.volumes import is_folder
 from node.state.tables.backup_repositories import repository_of
 from node.state.tables.volume_backups import MAX_MESSAGE_CHARS
+from node.state.volumes.mounts import is_folder
 from protocol.ids import NodeId
 
 SCHEDULE_POLL_INTERVAL = 60.0

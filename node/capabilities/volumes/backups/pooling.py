@@ -10,7 +10,7 @@ from node.capabilities.volumes.contents import check_data
 from node.model import State, VolumeTask
 from node.plan.host.missing_data import required_on_host
 from node.ports import Engine, EngineError
-from node.state.resources.standbys import all_standbys
+from node.state.volumes.standbys import all_standbys
 
 
 @dataclass(slots=True, eq=False)

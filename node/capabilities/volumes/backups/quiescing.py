@@ -19,7 +19,7 @@ from node.model import BackupMode, Container, State
 from node.model.containers import QuiesceReason
 from node.plan.host.agent_steps import Quiescence, stop_timeout_of
 from node.ports import Engine, EngineContainer, EngineError, Offload
-from node.state.resources.inherited_mounts import InheritedMounts
+from node.state.volumes.inherited_mounts import InheritedMounts
 from node.store.files import write_private
 from node.volume_ports import VolumeFiles
 

@@ -21,7 +21,8 @@ from node.model import RefusedError, SealedSecret, State, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerCaller, PeerClient, Rpc, msgpack_codec
 from node.plan.host.secret_keys import hosts_that_can_unseal
-from node.ports import Offload, Unavailable
+from node.ports import Offload
+from node.replica_ports import Unavailable
 from node.state.tables.backup_repositories import check_location
 from protocol.ids import NodeId
 from protocol.messages import Kind

@@ -20,9 +20,9 @@ from node.capabilities.volumes.foreign import check_foreign_volumes
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import REPLACING
 from node.ports import Engine, EngineError, Offload
-from node.state.resources.standbys import VolumeInSnapshot, find_in_pools
-from node.state.resources.volumes import is_folder
 from node.state.rules.backups import MAX_KEPT_NAME, PRE_RESTORE_INFIX
+from node.state.volumes.mounts import is_folder
+from node.state.volumes.standbys import VolumeInSnapshot, find_in_pools
 
 
 def _open_staging(staging: Path, is_by_member: bool) -> int:

@@ -15,11 +15,6 @@ from node.model import BackupMode, Container, Host, State, TaskVolume, VolumeTas
 from node.model.cron import next_due
 from node.model.volume_backups import CANCELED
 from node.state.jobs import is_wanted
-from node.state.resources.inherited_mounts import InheritedMounts
-from node.state.resources.slot_volumes import slot_number
-from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_needs import data_sources, has_local_data, local_data
-from node.state.resources.volumes import anonymous_data, may_lose_data, overlap, service_exists
 from node.state.rules.backups import (
     BACKUP_LABEL,
     DEFAULT_SETTINGS,
@@ -29,11 +24,16 @@ from node.state.rules.backups import (
     effective_settings,
     read_schedule,
 )
-from node.state.rules.databases import is_known_server
-from node.state.rules.single_writer import accepts_writers
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.health import container_health
 from node.state.tables.volume_backups import BackupKey, backup_key
+from node.state.volumes.claims import blocking_claim
+from node.state.volumes.databases import is_known_server
+from node.state.volumes.inherited_mounts import InheritedMounts
+from node.state.volumes.mounts import anonymous_data, may_lose_data, overlap, service_exists
+from node.state.volumes.needs import data_sources, has_local_data, local_data
+from node.state.volumes.single_writer import accepts_writers
+from node.state.volumes.slots import slot_number
 from node.steps import Steps
 
 FALLBACK_MS = 24 * 3_600_000

@@ -8,10 +8,10 @@ from node.model import Container, Service, State
 from node.plan.leader.placement.volumes import VolumePlanner
 from node.ports import EngineVolume
 from node.state.resources.allocations import Allocations
-from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_needs import VolumeUnit, wants_containers
-from node.state.resources.volumes import comparable_name, is_folder
 from node.state.tables.volumes import has_doubts, with_answers
+from node.state.volumes.claims import blocking_claim
+from node.state.volumes.mounts import comparable_name, is_folder
+from node.state.volumes.needs import VolumeUnit, wants_containers
 from node.steps import Steps
 
 MAX_RESULTS = 256

@@ -1,6 +1,6 @@
 """Decisions about standbys: which host gets the copy, when it is due, which snapshots stay, and what is wrong. Pure.
 
-node.state.resources.standbys says which volumes a standby covers. Times are in epoch milliseconds.
+node.state.volumes.standbys says which volumes a standby covers. Times are in epoch milliseconds.
 """
 
 from collections.abc import Collection, Iterator
@@ -10,10 +10,10 @@ from node.commands import CreateVolumeTask
 from node.model import Host, State, TaskVolume, Volume, VolumeTask
 from node.model.hosts import POOL_LABEL
 from node.state.rescued_pins import repinned_launch
-from node.state.resources.standbys import StandbyView, can_take_copies, is_sole_copy, standby_of
-from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volumes import service_exists
 from node.state.rules.affinity import allows_host
+from node.state.volumes.claims import blocking_claim
+from node.state.volumes.mounts import service_exists
+from node.state.volumes.standbys import StandbyView, can_take_copies, is_sole_copy, standby_of
 
 LATE_INTERVALS, LATE_MS = 2, 60_000
 """A copy is late once it is older than this many intervals and this time together."""

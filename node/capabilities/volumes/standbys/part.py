@@ -25,10 +25,11 @@ from node.model.hosts import MAX_ALARM_TEXT, POOL_LABEL
 from node.model.timing import backoff
 from node.parts import Part
 from node.plan.host.waking import Topic
-from node.ports import EngineError, Replica, Unavailable
+from node.ports import EngineError
+from node.replica_ports import Replica, Unavailable
 from node.runtime.error_groups import first_error
 from node.runtime.wakeup import Wakeup
-from node.state.resources.standbys import StandbyView, all_standbys, standby_of
+from node.state.volumes.standbys import StandbyView, all_standbys, standby_of
 from protocol.ids import NodeId
 
 POLL_INTERVAL = 5.0

@@ -19,9 +19,10 @@ from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, Input, InputEnd, ReceiveSnapshot, SnapshotParent, StreamRequest
 from node.peers.streams import StreamFailed
 from node.plan.host.missing_data import required_on_host
-from node.ports import Engine, EngineError, Replica, Unavailable
+from node.ports import Engine, EngineError
+from node.replica_ports import Replica, Unavailable
 from node.runtime.error_groups import first_error
-from node.state.resources.standbys import StandbyView, standby_of
+from node.state.volumes.standbys import StandbyView, standby_of
 from node.volume_ports import Pool
 from protocol.ids import NodeId
 

@@ -13,16 +13,16 @@ from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import fill_slots
 from node.state.rescued_pins import repinned_services
 from node.state.resources.allocations import Allocations
-from node.state.resources.migration_groups import (
+from node.state.rules.affinity import allows_host
+from node.state.units import launches_of
+from node.state.volumes.migration_groups import (
     MigrationGroup,
     after_move,
     check_hosts,
     check_movable,
     replaced_units,
 )
-from node.state.resources.standbys import carrying_stack
-from node.state.rules.affinity import allows_host
-from node.state.units import launches_of
+from node.state.volumes.standbys import carrying_stack
 from node.steps import Steps
 
 

@@ -27,14 +27,14 @@ from node.state.resources.ports import (
     lowest_port,
     port_bit,
 )
-from node.state.resources.reservations import NOTHING, ResourceAmounts, capacity_of, reserved_by, reserved_on
-from node.state.rules.published import (
+from node.state.resources.published import (
     PortSpec,
     has_address,
     own_ports,
     port_text,
     wanted_ports,
 )
+from node.state.resources.reservations import NOTHING, ResourceAmounts, capacity_of, reserved_by, reserved_on
 from node.state.units import join_ports
 
 MAX_ON_HOST = 4096

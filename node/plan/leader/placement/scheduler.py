@@ -32,13 +32,13 @@ from node.plan.leader.placement.volumes import HasVolumes, VolumePlanner
 from node.plan.tunnel_health import has_working_tunnel
 from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, Subnet, parse_subnet
 from node.state.resources.allocations import Allocations
-from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.ports import HostPorts
-from node.state.resources.service_ports import ServicePorts
-from node.state.resources.volume_index import VolumeIndex
-from node.state.resources.volume_needs import VolumeUnit
 from node.state.service_kinds import NO_LAUNCH
+from node.state.service_ports import ServicePorts
 from node.state.units import launches_of, split_ports
+from node.state.volumes.index import VolumeIndex
+from node.state.volumes.inherited_mounts import effective_launches
+from node.state.volumes.needs import VolumeUnit
 
 MAX_NAMED_HOSTS = 5
 """How many excluded hosts a refusal names per reason."""

@@ -8,8 +8,9 @@ from functools import cached_property
 
 from node.model import Container, Service, State
 from node.state.jobs import has_ended, is_finished_job, is_job, may_repeat, runs_once
-from node.state.resources.volume_needs import data_sources
-from node.state.resources.volumes import (
+from node.state.rules.affinity import is_global
+from node.state.units import resolve_sidekick_name, unit_dependencies
+from node.state.volumes.mounts import (
     MOVE_LABEL,
     is_folder,
     is_on_network,
@@ -17,9 +18,8 @@ from node.state.resources.volumes import (
     read_mounts,
     shared_folders,
 )
-from node.state.rules.affinity import is_global
-from node.state.rules.single_writer import may_overlap
-from node.state.units import resolve_sidekick_name, unit_dependencies
+from node.state.volumes.needs import data_sources
+from node.state.volumes.single_writer import may_overlap
 
 
 def why_pinned(state: State, row: Container) -> str | None:

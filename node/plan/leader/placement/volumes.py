@@ -1,7 +1,7 @@
 """The scheduler's filter for volumes, and what looks ahead: a new volume must also suit those that will share it.
 
-node.state.rules.binding has the rules. A *unit* is a container with its sidekicks. Services are *linked* if they mount
-the same volume, or folders within each other.
+node.state.volumes.binding has the rules. A *unit* is a container with its sidekicks. Services are *linked* if they
+mount the same volume, or folders within each other.
 """
 
 from collections import defaultdict
@@ -14,10 +14,10 @@ from node.model import Host, Service, State
 from node.plan.leader.placement.filters import Filter, host_filters
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.state.resources.allocations import Allocations
-from node.state.resources.volume_index import VolumeIndex
-from node.state.resources.volume_needs import VolumeNeed, VolumeUnit
-from node.state.resources.volumes import folder_keys, overlapping_keys
-from node.state.rules.binding import Restriction, VolumeBinder
+from node.state.volumes.binding import Restriction, VolumeBinder
+from node.state.volumes.index import VolumeIndex
+from node.state.volumes.mounts import folder_keys, overlapping_keys
+from node.state.volumes.needs import VolumeNeed, VolumeUnit
 
 MAX_LINKED = 64
 """Maximum number of services visited when following shared volumes transitively."""

@@ -26,11 +26,11 @@ from node.plan.leader.quotas.usage import (
     unit_bytes,
 )
 from node.plan.leader.quotas.weights import INDEXED_BYTES
-from node.state.resources.standbys import standby_of
 from node.state.service_states import STATE_TRAITS
 from node.state.site_access import find_external_account, identity_key
 from node.state.tables.releases import services_of, snapshot_stack
 from node.state.units import launches_of
+from node.state.volumes.standbys import standby_of
 
 ROW_BYTES = 512
 """Overhead of a row: its field names, and values that the command omits."""

@@ -14,12 +14,12 @@ from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.services.steps import set_status, why_unit_waits
 from node.state.jobs import START_ONCE, has_ended, runs_once
 from node.state.rules.affinity import is_global
-from node.state.rules.single_writer import write_same_data
 from node.state.service_kinds import runs_containers
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.health import container_health
 from node.state.tables.upgrades import can_be_withdrawn
 from node.state.units import resolve_sidekick_name
+from node.state.volumes.single_writer import write_same_data
 from node.steps import Steps
 
 _GOALS = {"started": "start", "healthy": "be healthy", "completed": "complete"}

@@ -5,8 +5,8 @@ from node.model import Container, Service
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.placement.rules import ServiceRules
 from node.plan.leader.services.steps import removal
-from node.state.resources.volume_needs import VolumeUnit, has_local_data
 from node.state.tables.drains import is_past_drain_deadline
+from node.state.volumes.needs import VolumeUnit, has_local_data
 
 
 def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]) -> tuple[int, list[Container]]:

@@ -11,7 +11,7 @@ from node.model import Container, Service
 from node.plan.engine_health import is_given_up
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import is_prepared, is_reachable, removal
-from node.state.resources.slot_volumes import may_leave_data
+from node.state.volumes.slots import may_leave_data
 
 
 def end_waits(plan: PlanBuilder, service: Service, rows: Iterable[Container]) -> None:

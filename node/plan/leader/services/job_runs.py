@@ -15,10 +15,10 @@ from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.services.steps import Requeue, add_unit, is_reachable
 from node.state.clock import MAX_BACK_MS
 from node.state.jobs import RUNNABLE_STATES, has_ended
-from node.state.resources.volume_needs import VolumeUnit
-from node.state.resources.volumes import MOVE_LABEL, anonymous_data
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.job_runs import MAX_RUN_MESSAGE
+from node.state.volumes.mounts import MOVE_LABEL, anonymous_data
+from node.state.volumes.needs import VolumeUnit
 
 
 def next_run_at(service: Service) -> int | None:

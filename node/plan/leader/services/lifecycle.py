@@ -41,10 +41,10 @@ from node.plan.leader.services.steps import (
 from node.plan.leader.services.system import plan_system_service
 from node.plan.leader.services.to_service_upgrades import plan_to_service_upgrade
 from node.plan.leader.services.upgrades import plan_upgrade, reconcile_detached
-from node.state.resources.volume_needs import VolumeUnit, wants_containers
 from node.state.rules.affinity import is_global
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
+from node.state.volumes.needs import VolumeUnit, wants_containers
 from node.steps import Steps
 
 CANNOT_PLAN = "cannot be planned: see the leader's log"

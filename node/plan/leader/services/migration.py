@@ -15,10 +15,10 @@ from node.plan.leader.placement.staying import why_unit_pinned
 from node.plan.leader.services.recovery import BATCH_DIVISOR
 from node.plan.leader.services.steps import Requeue, add_unit, has_settled, is_prepared, is_reachable, removal
 from node.state.jobs import has_ended
-from node.state.resources.slot_volumes import may_leave_data
-from node.state.resources.volumes import anonymous_data
 from node.state.service_states import STEADY_STATES
 from node.state.tables.drains import is_leaving
+from node.state.volumes.mounts import anonymous_data
+from node.state.volumes.slots import may_leave_data
 from node.steps import Steps
 
 

@@ -21,12 +21,12 @@ from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.placement.staying import why_job_waits, why_pinned
 from node.state.host_removal import lost_host_advice
 from node.state.jobs import has_ended, is_finished_job
-from node.state.resources.volume_claims import why_held
-from node.state.resources.volume_needs import has_local_data
-from node.state.resources.volumes import anonymous_data
 from node.state.tables.containers import service_container_name
 from node.state.tables.drains import is_past_drain_deadline
 from node.state.tables.health import container_health, is_still_initializing, service_health, unhealthy_reason
+from node.state.volumes.claims import why_held
+from node.state.volumes.mounts import anonymous_data
+from node.state.volumes.needs import has_local_data
 from node.steps import Steps
 
 Requeue = Literal["change", "room", "stack", "next plan"]

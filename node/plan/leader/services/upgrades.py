@@ -37,12 +37,12 @@ from node.plan.leader.services.steps import (
     set_status,
     why_unit_stays,
 )
-from node.state.resources.slot_volumes import may_leave_data
-from node.state.resources.volume_needs import VolumeUnit
 from node.state.sidekick_upgrades import find_primary, may_keep_primary
 from node.state.tables.containers import address_donors
 from node.state.tables.health import container_health
 from node.state.units import launches_of
+from node.state.volumes.needs import VolumeUnit
+from node.state.volumes.slots import may_leave_data
 from node.steps import Steps
 
 Phase = Literal["waiting", "swapping", "done", "lost"]

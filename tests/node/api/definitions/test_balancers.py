@@ -9,7 +9,7 @@ from node import commands as c
 from node.model import BalancerConfig, RefusedError, Service
 from node.plan.host.spec import render_spec
 from node.plan.leader.rounds import ClusterView
-from node.state.rules.published import wanted_ports
+from node.state.resources.published import wanted_ports
 from node.state.traffic import balancers
 from node.state.traffic.listeners import SSL_PORTS_LABEL
 from node.state.traffic.port_rules import MAX_PORT_RULES, port_rules

@@ -13,7 +13,7 @@ from node.commands import (
     SetServiceState,
 )
 from node.model import ContainerStatus, HostFacts, PortBinding
-from node.state.rules.published import wanted_ports
+from node.state.resources.published import wanted_ports
 from protocol.ids import NodeId
 from tests.fakes.replica import START, FakeReplica
 from tests.fakes.states import searches

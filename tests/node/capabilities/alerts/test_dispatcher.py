@@ -23,7 +23,7 @@ from node.capabilities.monitoring.plan.problems.problem import Problem
 from node.commands import AnyCommand, QueueAlerts
 from node.model import AlertMessage, AlertReceiver, Done
 from node.peers.rpc import LinkDownError
-from node.ports import ConsensusView, MemberView, Unavailable
+from node.replica_ports import ConsensusView, MemberView, Unavailable
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.problems import problems_in

@@ -17,7 +17,7 @@ from node.commands import AddCatalogSource, RemoveCatalogSource
 from node.model import GitRemote, RefusedError
 from node.peers.file_transfer import PART_REQUEST
 from node.peers.rpc import LinkDownError, RequestFailedError
-from node.ports import ConsensusView, Unavailable
+from node.replica_ports import ConsensusView, Unavailable
 from node.state.tables.catalog import sources_of
 from protocol.errors import DecodeError
 from protocol.ids import NodeId

@@ -27,7 +27,7 @@ from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.firewall_advice import Firewall
 from node.plan.host.overlay_model import OverlayReport, PeerReport
 from node.plan.leader.quotas.limits import SETTING
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from node.store.identity import Identity
 from protocol.errors import AuthenticityError, DecodeError
 from protocol.ids import Index, NodeId

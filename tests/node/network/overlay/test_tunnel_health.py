@@ -13,7 +13,7 @@ from node.consensus.driver import Consensus
 from node.model import HostFacts
 from node.network.overlay.tunnel_health import FAILURE_THRESHOLD, PROBE_INTERVAL, PROBE_RETRY_INTERVAL, TunnelHealth
 from node.plan.host.overlay_model import gateway_of
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from protocol.ids import NodeId
 from tests.fakes.consensus import MYSELF
 from tests.fakes.replica import FakeReplica

@@ -15,7 +15,7 @@ from node.plan.host.problems import (
     nodes_with_problems,
     read_only_nodes,
 )
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from protocol.swim.messages import Meta, validate_meta
 from tests.fakes.states import grown, node_id
 

@@ -13,7 +13,7 @@ from node.plan.host.agent_steps import AgentMemory, Attempt, Create, Start
 from node.plan.leader.placement.staying import _why_writer_stays
 from node.ports import EngineContainer
 from node.state.jobs import ONE_OFF_LABEL, START_ONCE
-from node.state.resources.volumes import SHARED_SETTING
+from node.state.volumes.mounts import SHARED_SETTING
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.host.test_agent import FRESH, NOW, exited, make, planned
 from tests.node.state.tables.test_containers import standalone

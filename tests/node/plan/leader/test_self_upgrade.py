@@ -11,7 +11,7 @@ from node.model import ClusterUpgrade, CorralRelease, Refused, ReleaseArchive, S
 from node.plan.authorization import authorize_command
 from node.plan.barrier import are_changes_paused, may_propose
 from node.plan.leader.self_upgrade import CATCH_UP_TIMEOUT_MS, STEP_TIMEOUT_MS, Step, plan_cluster_upgrade
-from node.ports import MemberView
+from node.replica_ports import MemberView
 from node.state.apply import apply
 from node.state.codec import decode_state, encode_state, state_digest
 from tests.fakes.states import admit, done, group_of, grown, node_id

@@ -2,7 +2,7 @@
 
 from node import commands as c
 from node.state.host_removal import data_on_host
-from node.state.resources.volumes import SHARED_SETTING
+from node.state.volumes.mounts import SHARED_SETTING
 from tests.fakes.states import done, launch
 from tests.node.plan.leader.placement.test_volumes import after
 from tests.node.plan.leader.services.test_lifecycle import shop

@@ -5,9 +5,9 @@ import pytest
 from node.commands import CreateContainer, CreateService
 from node.model import LaunchConfig, Refused, RefusedError
 from node.state.apply import apply
+from node.state.resources.published import mapping_text
 from node.state.rules.configs import check_ports
 from node.state.rules.engine import DNS_LABEL, check_for_engine
-from node.state.rules.published import mapping_text
 from tests.fakes.states import done, grown, launch, with_stack
 from tests.node.engine.given import REFUSED, TAKEN, VALUES
 from tests.node.plan.leader.services.test_lifecycle import settled, shop

@@ -17,10 +17,10 @@ from node.model.hosts import POOL_LABEL
 from node.plan.leader.placement.arrival import check_arrival
 from node.state.host_removal import lost_host_advice
 from node.state.launch_history import with_launch
-from node.state.resources.migration_groups import migration_groups_on
-from node.state.resources.standbys import needed_beside, standby_of, volumes_in_snapshots
 from node.state.rules.affinity import pinned_host, pinned_to
 from node.state.tables.standbys import RECENT_SNAPSHOTS
+from node.state.volumes.migration_groups import migration_groups_on
+from node.state.volumes.standbys import needed_beside, standby_of, volumes_in_snapshots
 from node.steps import finish
 from tests.fakes.states import admit, done, grown, launch, node_id, with_service, with_stack
 from tests.node.state.tables.test_volume_backups import DB, task, with_database

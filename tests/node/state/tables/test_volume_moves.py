@@ -10,8 +10,8 @@ from node.capabilities.volumes.plan.backups import last_backups
 from node.model import Confinement, Container, RefusedError, State
 from node.plan.leader.placement.arrival import check_arrival
 from node.state.apply import apply
-from node.state.resources.migration_groups import MAX_GROUP_VOLUMES, migration_groups_on
 from node.state.tables.volume_moves import MAX_MOVES
+from node.state.volumes.migration_groups import MAX_GROUP_VOLUMES, migration_groups_on
 from node.steps import finish
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import admit, done, grown, launch, node_id, with_service, with_stack

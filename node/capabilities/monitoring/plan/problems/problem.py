@@ -10,7 +10,7 @@ import msgspec
 from node.model import Remedy
 from node.model.hosts import HostAlarm
 from node.plan.leader.quotas.limits import QuotaAlarm
-from node.ports import MemberView, Replica
+from node.replica_ports import MemberView, Replica
 from protocol.ids import NodeId
 
 MAX_AFFECTED = 10

@@ -24,11 +24,11 @@ from node.plan.conditions import TROUBLES, Condition, condition_of, reported_con
 from node.plan.host.missing_data import DATA_IS_MISSING
 from node.plan.leader.services.job_runs import next_run_at
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
-from node.state.resources.volume_needs import has_local_data
 from node.state.rules.affinity import is_global
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.drains import is_past_drain_deadline
 from node.state.tables.health import RELAPSE_MS, unhealthy_reason
+from node.state.volumes.needs import has_local_data
 
 ROWS_PER_STEP = 500
 """Rows processed between two yields to the event loop."""

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from node.capabilities.monitoring.plan.problems.problem import Problem, ProblemSubject
 from node.capabilities.volumes.plan.standbys import late_at, uncovered_data, why_unprotected
 from node.model import State
-from node.state.resources.standbys import StandbyView, all_standbys
+from node.state.volumes.standbys import StandbyView, all_standbys
 
 
 def problems_of_standbys(state: State, now: int) -> Iterator[Problem | None]:

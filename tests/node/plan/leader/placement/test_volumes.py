@@ -9,10 +9,10 @@ from msgspec.structs import replace
 from node import commands as c
 from node.model import LaunchConfig, State, VolumeOptions
 from node.state.host_removal import data_on_host
-from node.state.resources.slot_volumes import MAX_ANONYMOUS
-from node.state.resources.volumes import MOVE_LABEL, SHARED_SETTING
 from node.state.rules.affinity import GLOBAL_LABEL
-from node.state.rules.single_writer import VOLUMES_LABEL
+from node.state.volumes.mounts import MOVE_LABEL, SHARED_SETTING
+from node.state.volumes.single_writer import VOLUMES_LABEL
+from node.state.volumes.slots import MAX_ANONYMOUS
 from tests.fakes.states import done, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import live, planned, settled, shop
 from tests.node.plan.leader.services.test_moving import without_h1

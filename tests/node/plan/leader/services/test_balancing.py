@@ -10,7 +10,7 @@ from node.commands import Command, DrainHost, MoveContainer, SetHostState, Updat
 from node.model import Service
 from node.plan.leader.services.balancing import BALANCE_LABEL, STEADY_MS, Move, find_moves
 from node.state.resources.allocations import Allocations
-from node.state.resources.volumes import MOVE_LABEL
+from node.state.volumes.mounts import MOVE_LABEL
 from node.steps import finish
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe
 from tests.fakes.states import admit, grown, launch, with_service, with_stack

@@ -32,7 +32,7 @@ from node.commands import (
 )
 from node.plan.leader.rounds import RESYNC_INTERVAL_MS
 from node.state.rules.affinity import GLOBAL_LABEL, RULE_PREFIX, is_global
-from node.state.rules.single_writer import VOLUMES_LABEL
+from node.state.volumes.single_writer import VOLUMES_LABEL
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe, numbers_twice
 from tests.fakes.states import grown, launch, with_service, with_stack
 

@@ -12,8 +12,8 @@ from node import commands as c
 from node.capabilities.volumes.plan.backups import FIRST_MS, next_backup
 from node.model import MAX_RUNS, Confinement, Container, Domain, JobRun, RefusedError, Schedule, Service, Sidekick
 from node.plan.leader.rounds import ClusterView
-from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.volumes.mounts import MOVE_LABEL
 from node.steps import finish
 from tests.fakes.invariants import check_invariants
 from tests.fakes.planning import plan

@@ -12,8 +12,8 @@ from node.plan.host.agent import VANISHED, HostPlan, plan_host
 from node.plan.host.agent_steps import AgentMemory
 from node.plan.leader.rounds import ClusterView
 from node.state.jobs import START_ONCE, has_ended
-from node.state.resources.volumes import MOVE_LABEL
 from node.state.units import PRIMARY_LAUNCH_CONFIG
+from node.state.volumes.mounts import MOVE_LABEL
 from tests.fakes.invariants import check_invariants
 from tests.fakes.states import done, launch, node_id
 from tests.node.plan.leader.services.test_lifecycle import NOW, live, planned, report, settled, shop

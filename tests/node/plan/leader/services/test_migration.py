@@ -19,9 +19,9 @@ from node.commands import (
 from node.model import Container, VolumeOptions
 from node.state.apply import apply
 from node.state.jobs import START_ONCE
-from node.state.resources.volumes import SHARED_SETTING
 from node.state.rules.affinity import GLOBAL_LABEL
-from node.state.rules.single_writer import VOLUMES_LABEL
+from node.state.volumes.mounts import SHARED_SETTING
+from node.state.volumes.single_writer import VOLUMES_LABEL
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe, numbers_twice
 from tests.fakes.states import admit, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import report

@@ -14,7 +14,7 @@ from node.plan.host.agent_steps import AgentMemory, Remove
 from node.plan.leader import move_delay
 from node.plan.leader.builder import MoveBudget
 from node.plan.leader.rounds import ClusterView, Planner
-from node.state.resources.volumes import MOVE_LABEL
+from node.state.volumes.mounts import MOVE_LABEL
 from tests.fakes.planning import plan
 from tests.fakes.states import carried_out, done, launch, node_id
 from tests.node.plan.host.test_agent import make

@@ -10,7 +10,7 @@ from node.model import LaunchConfig, SealedSecret, SecretMount, State
 from node.model.sealing import seal_secret
 from node.model.secret_purposes import file_purpose
 from node.state.jobs import START_ONCE
-from node.state.rules.single_writer import VOLUMES_LABEL
+from node.state.volumes.single_writer import VOLUMES_LABEL
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done
 from tests.node.capabilities.keys.test_join_secrets import make_state

@@ -7,7 +7,7 @@ from hypothesis import given, note, settings, strategies as st
 from node.commands import Batch
 from node.plan.leader.rounds import ClusterView
 from node.state.apply import apply
-from node.state.rules.published import wanted_ports
+from node.state.resources.published import wanted_ports
 from tests.fakes.planning import plan
 from tests.fakes.states import carried_out, launch, with_service
 from tests.node.plan.leader.services.test_lifecycle import NOW, commands_of_a_day, live, planned, settled, shop

@@ -37,8 +37,8 @@ from node.model import Container, ContainerStatus, Done, HealthCheck, State
 from node.plan.leader.rounds import ClusterView, Planner
 from node.plan.leader.services.failed_upgrades import STUCK_MS
 from node.state.apply import apply
-from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.affinity import RULE_PREFIX
+from node.state.volumes.mounts import MOVE_LABEL
 from tests.fakes.planning import plan
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import carried_out, done, launch, with_service

@@ -2,7 +2,7 @@
 
 Containers, backups, restores, moves and removals all ask `blocking_claim` before they use a volume, and `_ADMITTED` is
 the one table of what may coincide. Claims are derived from the rows of the operations, so none outlives its operation.
-How many containers may write to a volume at once is decided by node.state.rules.single_writer.
+How many containers may write to a volume at once is decided by node.state.volumes.single_writer.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

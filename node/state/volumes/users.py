@@ -10,15 +10,15 @@ from itertools import chain
 from msgspec.structs import replace
 
 from node.model import Container, Host, Service, Volume, VolumeTask
-from node.state.resources.inherited_mounts import provider_names, unit_by_name
-from node.state.resources.slot_volumes import inherits_volume, limit_anonymous_volumes, slot_number
-from node.state.resources.volume_aliases import aliases_of_stacks
-from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_index import VolumeIndex
-from node.state.resources.volume_needs import VolumeNeed, VolumeUnit
-from node.state.resources.volumes import anonymous_data, is_folder, may_lose_data, service_exists
 from node.state.rules.affinity import is_global
 from node.state.txn import Txn
+from node.state.volumes.aliases import aliases_of_stacks
+from node.state.volumes.claims import blocking_claim
+from node.state.volumes.index import VolumeIndex
+from node.state.volumes.inherited_mounts import provider_names, unit_by_name
+from node.state.volumes.mounts import anonymous_data, is_folder, may_lose_data, service_exists
+from node.state.volumes.needs import VolumeNeed, VolumeUnit
+from node.state.volumes.slots import inherits_volume, limit_anonymous_volumes, slot_number
 
 
 def blank_volume(volume_id: int, environment_id: int, name: str, host_id: int | None, at: int) -> Volume:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from node.model import Volume
-from node.state.resources.volumes import parent_folders
+from node.state.volumes.mounts import parent_folders
 
 type _Key = tuple[str, int, str]
 

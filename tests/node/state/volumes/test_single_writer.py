@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.model import LaunchConfig, Refused, Sidekick, State, VolumeOptions
 from node.state.apply import apply
-from node.state.rules.single_writer import VOLUMES_LABEL, exclusive_volumes
+from node.state.volumes.single_writer import VOLUMES_LABEL, exclusive_volumes
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import live
 from tests.node.plan.leader.services.test_recovery import settled

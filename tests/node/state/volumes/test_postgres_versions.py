@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from node.model import LaunchConfig, ServiceConfig, Sidekick
-from node.state.rules.postgres_versions import major_version, why_data_is_unreadable
+from node.state.volumes.postgres_versions import major_version, why_data_is_unreadable
 
 OLD_PATH, NEW_PATH = "db:/var/lib/postgresql/data", "db:/var/lib/postgresql"
 

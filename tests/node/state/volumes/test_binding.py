@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from node import commands as c
 from node.model import LaunchConfig, State
 from node.state.host_removal import data_on_host
-from node.state.resources.migration_groups import migration_groups_on
 from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL, pinned_to
+from node.state.volumes.migration_groups import migration_groups_on
 from tests.fakes.states import done, launch, with_service
 from tests.node.plan.leader.placement.test_volumes import (
     AGAIN,

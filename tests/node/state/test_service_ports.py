@@ -10,7 +10,7 @@ from node.commands import CreateContainer, PlaceContainer, Placement, RemoveServ
 from node.model import PortBinding, RefusedError, State
 from node.state.resources.allocations import Allocations
 from node.state.resources.ports import FIRST_CHOSEN_PORT, LAST_PORT, HostPorts
-from node.state.resources.service_ports import with_public_ports
+from node.state.service_ports import with_public_ports
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import settled
 

@@ -10,15 +10,15 @@ from node import commands as c
 from node.model import LaunchConfig, Sidekick, State
 from node.plan.host.agent_steps import Start
 from node.plan.host.twins import Twins
-from node.state.resources.inherited_mounts import effective_launches
+from node.state.volumes.inherited_mounts import effective_launches
 from node.steps import finish
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.host.test_agent import NOW, planned
 from tests.node.plan.host.test_twins import NFS, SHARED, created, plan
 from tests.node.plan.leader.placement.test_volumes import written
 from tests.node.plan.leader.services.test_recovery import settled
-from tests.node.state.rules.test_kept_data import refusal
-from tests.node.state.rules.test_single_writer import DATA, PER_HOST, database
+from tests.node.state.volumes.test_kept_data import refusal
+from tests.node.state.volumes.test_single_writer import DATA, PER_HOST, database
 
 DISPOSABLE = {"labels": {"corral.move": "always"}}
 SCALE_UP = c.UpdateService(id=1, scale=2)

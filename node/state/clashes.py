@@ -5,11 +5,11 @@ from collections.abc import Iterable, Sequence
 from node.model import LaunchConfig, RefusedError, ServiceConfig
 from node.state.jobs import may_repeat
 from node.state.resources.ports import HostPorts
-from node.state.resources.volumes import MOVE_LABEL
+from node.state.resources.published import PortSpec, port_text, wanted_ports
 from node.state.rules.affinity import RULE_PREFIX, is_global
-from node.state.rules.published import PortSpec, port_text, wanted_ports
-from node.state.rules.single_writer import why_old_stops_first
 from node.state.units import launches_of
+from node.state.volumes.mounts import MOVE_LABEL
+from node.state.volumes.single_writer import why_old_stops_first
 
 
 def check_start_first(name: str, old: Sequence[LaunchConfig], new: Sequence[LaunchConfig]) -> None:

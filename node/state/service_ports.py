@@ -12,7 +12,7 @@ import msgspec
 from node.model import Host, LaunchConfig, PortBinding, RefusedError, Service
 from node.state.resources.allocations import Allocations
 from node.state.resources.ports import FIRST_CHOSEN_PORT, LAST_PORT, HostPorts, lowest_port, port_bit
-from node.state.rules.published import PortSpec, mapping_text, own_ports, wanted_ports
+from node.state.resources.published import PortSpec, mapping_text, own_ports, wanted_ports
 from node.state.units import launches_of
 
 

@@ -11,14 +11,14 @@ from posixpath import normpath
 from typing import Literal, NamedTuple
 
 from node.model import Container, Host, LaunchConfig, Service, State
-from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.neighbours import path_of
-from node.state.resources.volumes import is_folder, is_on_host, may_lose_data, shared_folders, sources_of
 from node.state.rules.affinity import allows_host, is_global, pinned_host
-from node.state.rules.databases import untracked_data_directory
 from node.state.rules.engine import required_sources
-from node.state.rules.single_writer import declares_per_host, has_data_per_host
 from node.state.service_states import STATE_TRAITS
+from node.state.volumes.databases import untracked_data_directory
+from node.state.volumes.inherited_mounts import effective_launches
+from node.state.volumes.mounts import is_folder, is_on_host, may_lose_data, shared_folders, sources_of
+from node.state.volumes.single_writer import declares_per_host, has_data_per_host
 
 Mode = Literal["follow", "per-host", "global", "request"]
 """How a unit relates to copies: it goes to the only one, or has a separate one for each replica, on each of its hosts,

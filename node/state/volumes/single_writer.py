@@ -9,10 +9,12 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from node.model import Container, LaunchConfig, RefusedError, Service, ServiceConfig
 from node.model.casing import lowercase
-from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL
-from node.state.resources.slot_volumes import anonymous_paths, may_leave_data
-from node.state.resources.volumes import (
+from node.state.rules.affinity import RULE_PREFIX, is_global, split_rule
+from node.state.units import launches_of
+from node.state.volumes.databases import data_source, database_kind, is_known_server
+from node.state.volumes.inherited_mounts import effective_launches
+from node.state.volumes.mounts import (
     DATA_ROOTS,
     MAX_NAME,
     folder_keys,
@@ -25,9 +27,7 @@ from node.state.resources.volumes import (
     sources_of,
     writable_sources,
 )
-from node.state.rules.affinity import RULE_PREFIX, is_global, split_rule
-from node.state.rules.databases import data_source, database_kind, is_known_server
-from node.state.units import launches_of
+from node.state.volumes.slots import anonymous_paths, may_leave_data
 
 VOLUMES_LABEL = "corral.volumes"
 """A container's label that says how the containers of a service use its volumes: PER_HOST or SHARED."""

@@ -12,12 +12,12 @@ from typing import NamedTuple
 from node.lists import abbreviate
 from node.model import Container, Host, Volume
 from node.state.resources.allocations import Allocations
-from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_index import VolumeIndex
-from node.state.resources.volume_needs import VolumeNeed, VolumeUnit
-from node.state.resources.volumes import MAX_NAME, is_folder, service_exists
-from node.state.rules.single_writer import PER_HOST, VOLUMES_LABEL
+from node.state.volumes.claims import blocking_claim
+from node.state.volumes.index import VolumeIndex
+from node.state.volumes.mounts import MAX_NAME, is_folder, service_exists
+from node.state.volumes.needs import VolumeNeed, VolumeUnit
+from node.state.volumes.single_writer import PER_HOST, VOLUMES_LABEL
+from node.state.volumes.slots import inherits_volume
 
 MAX_NAMED_HOSTS = 5
 

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from node.model import Container, Host, RefusedError, Service, State, Volume, VolumeMove, VolumeOptions
 from node.state.jobs import is_finished_job, is_job, outlives_host
-from node.state.resources.standbys import all_standbys
-from node.state.resources.volume_needs import has_local_data
-from node.state.resources.volumes import (
+from node.state.rules.affinity import is_global, pinned_host
+from node.state.units import launches_of
+from node.state.volumes.mounts import (
     MOVE_LABEL,
     is_folder,
     is_on_host,
@@ -23,8 +23,8 @@ from node.state.resources.volumes import (
     shared_folders,
     sources_of,
 )
-from node.state.rules.affinity import is_global, pinned_host
-from node.state.units import launches_of
+from node.state.volumes.needs import has_local_data
+from node.state.volumes.standbys import all_standbys
 
 MAX_GROUP_VOLUMES = 32
 """Maximum number of volumes in one migration."""

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from node.model import LaunchConfig
 from node.model.images import split_image
-from node.state.resources.volumes import is_folder, is_system_path, is_within, may_lose_data, mounts_with_targets
+from node.state.volumes.mounts import is_folder, is_system_path, is_within, may_lose_data, mounts_with_targets
 
 MAX_COMMAND_CHARS = 2048
 """How much of a command is searched for a database server."""

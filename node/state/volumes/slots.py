@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from itertools import islice
 
 from node.model import Container, LaunchConfig, Sidekick
-from node.state.resources.volumes import MAX_NAME, MOVE_LABEL, may_lose_data
 from node.state.rules.affinity import is_global
+from node.state.volumes.mounts import MAX_NAME, MOVE_LABEL, may_lose_data
 
 MAX_ANONYMOUS = 16
 """Maximum anonymous volumes recorded per container; its image decides how many it has."""

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from node.model import Container, LaunchConfig, Service, ServiceConfig, Sidekick, State, Volume
 from node.model.casing import lowercase
-from node.state.resources.inherited_mounts import effective_launches, provider_names, unit_by_name
-from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volume_needs import VolumeUnit
-from node.state.resources.volumes import MAX_NAME, may_lose_data, mounts_with_targets, writable_sources
 from node.state.rules.affinity import is_global
-from node.state.rules.databases import is_known_server, mounted_data_directory, untracked_data_directory
+from node.state.volumes.databases import is_known_server, mounted_data_directory, untracked_data_directory
+from node.state.volumes.inherited_mounts import effective_launches, provider_names, unit_by_name
+from node.state.volumes.mounts import MAX_NAME, may_lose_data, mounts_with_targets, writable_sources
+from node.state.volumes.needs import VolumeUnit
+from node.state.volumes.slots import inherits_volume
 
 MAX_NAMED = 5
 """Maximum number of volumes that a message lists."""

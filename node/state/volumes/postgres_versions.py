@@ -10,9 +10,9 @@ from typing import NamedTuple
 from node.model import LaunchConfig, ServiceConfig
 from node.model.casing import lowercase
 from node.model.images import split_image
-from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volumes import MAX_NAME, is_within
-from node.state.rules.databases import data_location, database_kind, is_known_server
+from node.state.volumes.databases import data_location, database_kind, is_known_server
+from node.state.volumes.mounts import MAX_NAME, is_within
+from node.state.volumes.slots import inherits_volume
 
 POSTGRES_ADVICE = "keep the version, or move the data to a new volume as docs/guides/postgres-upgrade.md shows"
 _MAJOR = r"(9\.[0-6]|[1-3][0-9])(?![0-9])"
