@@ -8,7 +8,9 @@ AuthType = Literal["AdminAuth", "BasicAuth", "RegistrationToken", "TokenAccount"
 """How a caller authenticated, in the words of the v1 API's audit logs."""
 
 
-class AuditedService(msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True):
+class AuditedService(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True, omit_defaults=True
+):
     """A service for which an audit entry counts, although the request was about its stack or its container."""
 
     id: int

@@ -165,7 +165,7 @@ TABLES: Mapping[Table, type[AnyRow]] = _tables()
 TABLE_OF: Mapping[type[msgspec.Struct], Table] = {kind: table for table, kind in TABLES.items()}
 
 
-class Change(msgspec.Struct, frozen=True, gc=False):
+class Change(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True):
     """A row that a command changed."""
 
     table: Table

@@ -40,6 +40,7 @@ from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.capabilities.keys.key_rotator import KeyRotator
 from node.capabilities.keys.secret_keys import KeyDistributor
 from node.capabilities.keys.shared_keys import SharedKeys
+from node.capabilities.keys.text_resealer import TextResealer
 from node.capabilities.logs.part import LogKeeper
 from node.capabilities.logs.store import LogFolder
 from node.capabilities.monitoring.plan.problems.problem import Problem as AnyProblem
@@ -106,6 +107,7 @@ from node.runtime.supervisor import Supervisor
 from node.runtime.wakeup import Wakeup
 from node.state.secrets import keys_of
 from node.state.tables.health import container_health
+from node.state.texts.cipher import TextCipher, key_number
 from node.store.errors import StoreFailedError
 from node.store.files import CorruptFileError
 from protocol.messages import Kind
@@ -917,6 +919,20 @@ async def keys_are_rotated(folder: Path) -> None:
             await until(lambda: (keys.applied.number, keys.applied.step) == (1, "done"))
 
 
+async def texts_are_resealed(folder: Path) -> None:
+    fault, cipher = Fault(), TextCipher([bytes(32)])
+    async with leading_alone() as consensus:
+        await consensus.submit(CreateStack(uuid="a", environment_id=5, name="a", variables={"A": "plain"}))
+        stored = consensus.stored_state
+        resealer = TextResealer(fault.within(consensus, "submit"), lambda state: cipher)
+        async with supervised("resealing", resealer.run):
+            due = msgspec.structs.replace(stored.cluster, resealing="plain")
+            consensus._machine.install(consensus.applied_index, msgspec.structs.replace(stored, cluster=due))
+            await strike(fault, resealer.wakeup)
+            await until(lambda: consensus.state.cluster.resealing is None)
+        assert key_number(consensus.stored_state.stacks[1].variables["A"]) == 0
+
+
 async def orchestrator_is_kept(folder: Path) -> None:
     fault, host = Fault(), KeptHost(folder)
     host.part.make_keeper = fault.before(host.part.make_keeper)
@@ -992,6 +1008,7 @@ async def idle(*, task_status: trio.TaskStatus[None]) -> None:
 
 SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "orchestrator": orchestrator_is_kept,
+    "resealing": texts_are_resealed,
     "alerts": alert_is_sent,
     "fence": fence_is_saved,
     "catalogs": catalog_is_refreshed,

@@ -965,8 +965,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "refusal remembered with all that it quotes",
         "node.model.results",
-        "message=_shorten(str(self))",
-        "message=str(self)",
+        "_shorten(str(self))",
+        "str(self)",
         LIMITS,
     ),
     Bug(

@@ -202,8 +202,8 @@ def test_each_action_that_bypasses_the_state_has_been_judged() -> None:
     actions = (each for one in DEFINITIONS for each in one.actions if (one, each.name) in open_to_owners)
     assert {each.name for each in actions if each.answer or each.access or each.operate} == {
         "attach", "buildimage", "clientconfig", "compare", "copy", "dockersocket", "execute", "exportconfig", "forward",
-        "loadimage", "lookup", "planclone", "planetcdrecovery", "planswarmrecovery", "planvolumemoves", "proxy",
-        "removeimage", "snapshots", "test", "volumes",
+        "loadimage", "lookup", "planclone", "planetcdrecovery", "planrescue", "planswarmrecovery", "planvolumemoves",
+        "proxy", "removeimage", "snapshots", "test", "volumes",
     }  # fmt: skip
 
 

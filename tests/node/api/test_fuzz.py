@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 import trio
 from hypothesis import given, settings, strategies as st
+from trio.testing import MockClock
 
 from node.api.definitions import DEFINITIONS
 from tests.node.api.client import Answer
@@ -82,7 +83,7 @@ def test_no_request_ends_in_a_500(
             assert msgspec.json.decode(response.body)["type"]
 
     before = built_world.replica.state
-    trio.run(play)
+    trio.run(play, clock=patient_clock())
     built_world.replica.restore(before)
 
 
@@ -173,6 +174,11 @@ def test_answers_to_requests_from_the_schemas_fit_them(data: st.DataObject, buil
     caller = data.draw(st.sampled_from(built_world.callers[:-1]), label="caller")
     before = built_world.replica.state
     try:
-        trio.run(Conversation(built_world, caller, data.draw).run)
+        trio.run(Conversation(built_world, caller, data.draw).run, clock=patient_clock())
     finally:
         built_world.replica.restore(before)
+
+
+def patient_clock():
+    """Virtual time for the few requests that have a time limit; it stands still while their threads work."""
+    return MockClock(autojump_threshold=1.0)
