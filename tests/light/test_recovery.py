@@ -118,7 +118,7 @@ def test_recovery_that_is_killed_has_happened_or_can_be_run_again(light: LightCl
     light.kill(first)
     eventually(lambda: on(second, "recover", "--dry-run").code == 0, "a recovery is possible")
     (second.folder / "site").write_text(site)
-    assert recover(second).code == 1
+    assert recover(second).code == 3, "its outcome is unknown"
     eventually(lambda: not second.is_running(), "the daemon was killed")
     light.start(second, wait=False)
     eventually(second.cluster, "it answers")

@@ -18,12 +18,15 @@ from node.state.tables.resealing import digest_of
 from node.state.texts.cipher import TextCipher, key_number, needs_sealing
 from node.state.texts.places import TEXT_TABLES, owner_of, private_texts
 from node.steps import Steps
+from protocol.ids import NodeId
 
 MAX_ROWS = 200
 MAX_CHARS = 128 * 1024
 """The size of one command's sealed texts, unless it has only one."""
 RETRY = 1.0
 IDLE = 60.0
+CATCH_UP_TIMEOUT = 30.0
+"""Seconds to wait for living hosts to get the log, before it is dropped."""
 
 log = logging.getLogger("corral.keys")
 
@@ -91,5 +94,16 @@ class TextResealer:
             if self.cipher_of(stored := self.consensus.stored_state) is not cipher:
                 return
             commands = await in_slices(resealing_steps(stored, cipher))
+        await self._wait_for_followers()
         await self.consensus.submit(EndResealing(rotation=0 if rotation is None else rotation.number))
         log.info("all variables and compose files are sealed with key %d", cipher.newest)
+
+    async def _wait_for_followers(self) -> None:
+        """A host that got a snapshot in place of an upgrade's barrier would keep no copy of its old state."""
+        index = self.consensus.applied_index
+        with trio.move_on_after(CATCH_UP_TIMEOUT):
+            while any(self._is_alive(node) for node, each in self.consensus.followers().items() if each.match < index):
+                await trio.sleep(RETRY / 10)
+
+    def _is_alive(self, node: NodeId) -> bool:
+        return (member := self.consensus.members.get(node)) is not None and member.status == "alive"
