@@ -15,19 +15,22 @@ from node.model import BackupRepository, Certificate, PortRule, Registry, Secret
 from node.state.apply import apply
 from node.state.protection import launches_in
 from node.state.resources.domain_claims import claimed_by
+from node.state.service_states import STATE_TRAITS
 from node.state.tables.members import find_account
 from node.state.traffic.listeners import listeners_of
 from node.state.traffic.port_rules import port_rules
 
 Fate = Literal["breaks", "goes", "comes", "stays"]
 EffectKind = Literal[
-    "member", "apiKey", "stack", "service", "container", "domain", "port", "rule", "unservedPort", "link", "release",
-    "webhook", "gitSource", "standby", "secret", "certificate", "registry", "backupRepository", "volume",
-    "anonymousVolume",
+    "member", "apiKey", "stack", "service", "stoppedService", "container", "domain", "port", "rule", "unservedPort",
+    "link", "release", "webhook", "gitSource", "standby", "secret", "certificate", "registry", "backupRepository",
+    "volume", "anonymousVolume",
 ]  # fmt: skip
 """What an effect is about, in display order. An `unservedPort` is an open port of a balancer without a rule."""
 _Item = tuple[EffectKind, str]
 _LEAVING = ("removing", "removed")
+_OUTAGES = ("stoppedService", "unservedPort")
+"""The kinds that are an effect only when they appear: then something breaks."""
 
 
 class ChangeEffect(NamedTuple):
@@ -46,10 +49,10 @@ def find_effects(before: State, after: State, environment_id: int) -> list[Chang
     after = _with_removals_finished(before, after)
     old, new = dict.fromkeys(_inventory(before, environment_id)), dict.fromkeys(_inventory(after, environment_id))
     found = defaultdict[tuple[Fate, EffectKind], list[str]](list)
-    for kind, name in (each for each in old if each not in new and each[0] != "unservedPort"):
+    for kind, name in (each for each in old if each not in new and each[0] not in _OUTAGES):
         found["goes", kind].append(name)
     for kind, name in (each for each in new if each not in old):
-        found["breaks" if kind == "unservedPort" else "comes", kind].append(name)
+        found["breaks" if kind in _OUTAGES else "comes", kind].append(name)
     for kind, name in dict.fromkeys(_left_behind(before, after, environment_id)):
         found["stays", kind].append(name)
     order = ((fate, kind) for fate in get_args(Fate) for kind in get_args(EffectKind))
@@ -139,6 +142,8 @@ def _title(state: State, service: Service) -> str:
 def _of_service(state: State, service: Service) -> Iterator[_Item]:
     title = _title(state, service)
     yield "service", title
+    if not STATE_TRAITS[service.state].runs:
+        yield "stoppedService", title
     yield from (("domain", f"{each.name}{each.path}") for each in claimed_by(service))
     launches = (service.launch, *(each.launch for each in service.sidekicks))
     yield from (("port", f"{title} {port}") for each in launches for port in each.ports)

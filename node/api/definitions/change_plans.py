@@ -12,6 +12,7 @@ from node.api.dry_run import dry_run
 from node.commands import (
     AnyCommand,
     ChangeStackUpgrade,
+    DeployRelease,
     RemoveEnvironment,
     RemoveService,
     RemoveStack,
@@ -29,7 +30,7 @@ _COMMANDS = (ChangeStackUpgrade, RemoveEnvironment, RemoveService, RemoveStack, 
 
 def has_change_plan(command: object) -> bool:
     """Return whether `plan_effects` can tell the effects of a command."""
-    return isinstance(command, _COMMANDS)
+    return isinstance(command, _COMMANDS) or (isinstance(command, DeployRelease) and command.restores > 0)
 
 
 async def plan_effects(call: Call, row: Environment | Stack | Service, command: AnyCommand) -> list[ChangeEffect]:
@@ -55,7 +56,9 @@ CHANGE_EFFECT = Definition(
         "count": define("int", description="the number of things of this kind with this fate"),
         "fate": define("enum", options=get_args(Fate)),
         "kind": define(
-            "enum", options=get_args(EffectKind), description="an `unservedPort` is a balancer's port without a rule"
+            "enum",
+            options=get_args(EffectKind),
+            description="the change stops a `stoppedService`; an `unservedPort` is a balancer's port without a rule",
         ),
         "names": define("array[string]", description=f"the names of the first {MAX_NAMES}"),
     },

@@ -122,6 +122,7 @@ _WITH_CHANGE_PLAN = (
     *(f"{verb}LoadBalancerService" for verb in ("delete", "remove", "rollback")),
     *(f"{verb}{each}" for verb in ("delete", "remove") for each in ("DnsService", "ExternalService")),
     *(f"{verb}Project" for verb in ("deactivate", "delete", "remove")),
+    "restorereleaseEnvironment",
 )
 _OWN_PARAMETERS = {
     **dict.fromkeys(_WITH_CHANGE_PLAN, _PLAN[:1]),

@@ -322,7 +322,7 @@ export interface Certificate extends Resource {
 export interface ChangeEffect extends Resource {
   readonly count: number;
   readonly fate: "breaks" | "goes" | "comes" | "stays";
-  readonly kind: "member" | "apiKey" | "stack" | "service" | "container" | "domain" | "port" | "rule" | "unservedPort" | "link" | "release" | "webhook" | "gitSource" | "standby" | "secret" | "certificate" | "registry" | "backupRepository" | "volume" | "anonymousVolume";
+  readonly kind: "member" | "apiKey" | "stack" | "service" | "stoppedService" | "container" | "domain" | "port" | "rule" | "unservedPort" | "link" | "release" | "webhook" | "gitSource" | "standby" | "secret" | "certificate" | "registry" | "backupRepository" | "volume" | "anonymousVolume";
   readonly names: readonly string[];
 }
 

@@ -83,6 +83,21 @@ async def test_rollback_of_a_balancers_port_names_the_port_that_has_no_rule(path
     assert found["unservedPort breaks"] == ["shop/lb :80"]
 
 
+async def test_rollback_to_a_release_names_the_service_that_it_stops() -> None:
+    shop = await Shop().build()
+    await shop.client.post("/v1/environments/1e1?action=activateservices")
+    shop.replica.restore(settled(shop.replica.state))
+    shop.replica.apply(c.DeployRelease(id=1, key="k"))
+    number = shop.replica.state.stacks[1].releases[-1].number
+    shop.replica.apply(c.AdvanceRelease(id=1, number=number, state="succeeded"))
+    await make_service(shop.client, {"id": "1e1"}, "later", startOnCreate=True)
+    before, path = shop.replica.state, "/v1/environments/1e1?action=restorerelease"
+    found = effects(await shop.client.post(f"{path}&dryRun=true", {"number": number}))
+    assert found["stoppedService breaks"] == ["shop/later"]
+    assert (await shop.client.post(f"{path}&ifPlan=abc", {"number": number})).body["fieldName"] == "dryRun"
+    assert shop.replica.state is before
+
+
 async def test_deactivation_names_who_is_locked_out_and_what_keeps_running(world: World) -> None:
     found = effects(await world.root.post(f"/v1/projects/{OWN}?action=deactivate&dryRun=true"))
     assert list(found) == ["member goes", "apiKey goes", "stack stays"]
