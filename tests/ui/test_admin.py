@@ -116,6 +116,25 @@ def test_setting_is_changed_and_gets_its_default_back(page: Page, cluster: Light
     expect(setting.get_by_role("textbox")).to_have_value("")
 
 
+def test_refused_setting_is_named_by_its_label_and_leaving_it_asks(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/admin/settings"))
+    label = "Logs of removed containers, in days"
+    days, other = (page.get_by_role("textbox", name=name) for name in (label, "Registration URL"))
+    days.fill("abc")
+    days.press("Enter")
+    expect(days).to_have_accessible_description(f"{label} is a whole number from 0 to 100000")
+    other.fill("http://corral.test")
+    other.fill("")
+    asked: list[str] = []
+    page.on("dialog", lambda dialog: (asked.append(dialog.message), dialog.dismiss()))
+    page.get_by_role("link", name="Overview").first.click()
+    expect(days).to_have_value("abc")
+    days.fill("14")
+    page.get_by_role("link", name="Overview").first.click()
+    expect(days).to_have_count(0)
+    assert asked == ["What you have typed here will be lost. Leave this page?"]
+
+
 @pytest.mark.tier(2)
 def test_audit_log_shows_who_did_what(page: Page, cluster: LightCluster) -> None:
     made = cluster.nodes[1].ask("POST", "/v1/projects/1a5/environments", {"name": "traced"}).body

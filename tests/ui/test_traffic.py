@@ -264,3 +264,34 @@ def test_rule_that_another_has_added_meanwhile_stays(page: Page, cluster: LightC
     page.get_by_role("button", name="Save").click()
     expect(page.get_by_role("link", name="Edit rules")).to_be_visible()
     assert {each["hostname"] for each in service_named(cluster, "lb")["portRules"]} == {"mine.test", "theirs.test"}
+
+
+def test_rule_that_both_have_edited_gets_both_changes(page: Page, cluster: LightCluster) -> None:
+    row = add_balancer(cluster, ["8081"])
+    open_service(page, cluster, row)
+    page.get_by_role("link", name="Edit rules").click()
+    page.get_by_label("Path").fill("/mine")
+    [rule] = row["portRules"]
+    rules = [rule | {"hostname": "theirs.test", "targetPort": 81}, rule | {"targetPort": 8080}]
+    cluster.nodes[0].ask("PUT", f"{PROJECT}/loadbalancerservices/{row['id']}", {"portRules": rules})
+    difference = page.get_by_role("alert", name="Changed by somebody else").get_by_role("row", name="Port rules")
+    expect(difference).to_contain_text("http://*:8081 → web/shop:8080")
+    page.get_by_role("button", name="Keep these changes").click()
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_role("link", name="Edit rules")).to_be_visible()
+    assert service_named(cluster, "lb")["portRules"] == [rules[0], rules[1] | {"path": "/mine"}]
+
+
+def test_domains_stay_as_typed_until_their_input_is_left(page: Page, cluster: LightCluster) -> None:
+    add_service(cluster, "shop", NGINX)
+    open_service(page, cluster, service_named(cluster, "shop"))
+    page.get_by_role("button", name="Add domain").click()
+    for number, text in enumerate(("a.test:8080/api", "https://b.test", "c.test:81, http://d.test:82"), 1):
+        field = page.get_by_label(f"Domain {number}", exact=True)
+        field.press_sequentially(text)
+        expect(field).to_have_value(text)
+    expect(page.get_by_label("Domain 1", exact=True)).to_have_value("a.test/api")
+    page.get_by_label("Port of the domain 2").press_sequentially("83/app")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    assert service_named(cluster, "shop")["domains"] == ["a.test:8080/api", "b.test:83/app", "c.test:81", "d.test:82"]

@@ -8,6 +8,7 @@ from playwright.sync_api import Page, Route, expect
 
 from scripts.lightlib.cluster import LightCluster
 from tests.ui.conftest import address_of
+from tests.ui.test_recovery import run_service
 
 PROJECT = "/v1/projects/1a5"
 UPGRADE = re.compile("action=upgrade")
@@ -104,3 +105,40 @@ def test_new_role_of_one_member_brings_no_removed_one_back(page: Page, cluster: 
     expect(page.get_by_label("Role of")).to_have_count(2)
     rows = ask(cluster, "GET", f"/v1/projects/{project}/projectmembers")["data"]
     assert {row["externalId"]: row["role"] for row in rows} == {ids[0]: "owner", ids[1]: "readonly"}
+
+
+def test_edited_domains_leave_those_of_another(page: Page, cluster: LightCluster) -> None:
+    path, address = add_service(cluster, "site")
+    ask(cluster, "PUT", path, {"domains": ["both.test:80", "gone.test:80"]})
+    begin_to_edit(page, address, "site")
+    page.get_by_label("Port of the domain 1").fill("81")
+    page.get_by_label("Domain 3", exact=True).fill("mine.test:80")
+    page.get_by_role("button", name="Remove gone.test").click()
+    ask(cluster, "PUT", path, {"domains": ["both.test:82", "gone.test:82", "theirs.test:80"]})
+    save(page)
+    assert ask(cluster, "GET", path)["domains"] == ["both.test:81", "theirs.test:80", "mine.test:80"]
+
+
+def test_value_of_a_secret_leaves_its_new_description(page: Page, cluster: LightCluster) -> None:
+    made = ask(cluster, "POST", f"{PROJECT}/secrets", {"name": "token", "description": "old", "value": "eA=="})
+    path = f"{PROJECT}/secrets/{made['id']}"
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/infra/secrets"))
+    page.get_by_role("button", name="More: token").click()
+    page.get_by_role("menuitem", name="Edit").click()
+    page.get_by_role("textbox", name="Value").fill("mine")
+    ask(cluster, "PUT", path, {"description": "theirs"})
+    save(page)
+    assert {"description": "theirs", "version": made["version"] + 1}.items() <= ask(cluster, "GET", path).items()
+    ask(cluster, "DELETE", path)
+
+
+def test_interval_of_backups_leaves_their_new_retention(page: Page, cluster: LightCluster) -> None:
+    path = f"{PROJECT}/services/{run_service(cluster.nodes[0], 'ledger')}"
+    ask(cluster, "PUT", path, {"backup": {"keep": "2", "mode": "live"}})
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/overview"))
+    page.get_by_text("1 notice").click()
+    page.get_by_role("button", name="shop/db needs no backup").click()
+    expect(page.get_by_label("Retention")).to_have_value("2")
+    ask(cluster, "PUT", path, {"backup": {"keep": "30"}})
+    save(page)
+    assert ask(cluster, "GET", path)["backup"] == {"every": "never", "keep": "30"}

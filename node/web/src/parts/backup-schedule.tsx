@@ -1,6 +1,7 @@
 /** The backup schedule of an environment or of a service: what applies and when it runs next, and its form. */
 import { useState } from "preact/hooks";
-import { put } from "../api/client.ts";
+import { get, put } from "../api/client.ts";
+import { merged } from "../api/edits.ts";
 import type { BackupRepository, Service, Volume } from "../api/types.ts";
 import { clock, projectId, store } from "../context.ts";
 import { common } from "../words/common.ts";
@@ -94,6 +95,9 @@ function ownSettings(service: Service): Settings {
   return service.backup ?? Object.fromEntries(labelled);
 }
 
+/** What the form shows of an environment; one without an interval is offered a daily backup. */
+const sharedSettings = (repository: BackupRepository | undefined): Settings => ({ every: "1d", ...repository?.backup });
+
 function describeKeep(keep: string): string {
   const describe = (entry: string) => {
     const [number = "", name = "last"] = entry.trim().split("=").reverse();
@@ -173,13 +177,17 @@ export function ScheduleForm({ remedy, onClose }: RemedyProps) {
   const [repository] = value.data;
   const row = service ?? repository;
   if (!row) return <RepositoryForm onClose={onClose} />;
-  const own = service ? ownSettings(service) : repository?.backup;
+  const url = row.links["self"] ?? "";
+  const read = async () =>
+    service ? ownSettings(await get<Service>(url)) : sharedSettings(await get<BackupRepository>(url));
   const proposed = remedy.arguments?.["every"];
   return (
     <ScheduleFields
       title={remedyLabel(remedy)}
-      url={row.links["self"] ?? ""}
-      first={{ ...(!service && { every: "1d" }), ...own, ...(proposed && { every: proposed }) }}
+      url={url}
+      own={service ? ownSettings(service) : sharedSettings(repository)}
+      proposed={proposed ? { every: proposed } : {}}
+      read={read}
       inherited={{ ...repository?.defaultBackup, ...(service && repository?.backup) }}
       isOfService={isOfService}
       onClose={onClose}
@@ -190,22 +198,30 @@ export function ScheduleForm({ remedy, onClose }: RemedyProps) {
 interface FieldsProps {
   readonly title: string;
   readonly url: string;
-  readonly first: Settings;
+  readonly own: Settings;
+  /** Changes that the form begins with. */
+  readonly proposed: Settings;
+  /** Ask for `own` again: the API takes the settings as a whole, and others may have changed some. */
+  readonly read: () => Promise<Settings>;
   /** What applies where a field is empty. */
   readonly inherited: Settings;
   readonly isOfService: boolean;
   readonly onClose: () => void;
 }
 
-function ScheduleFields({ title, url, first, inherited, isOfService, onClose }: FieldsProps) {
-  const [settings, setSettings] = useState(first);
+function ScheduleFields({ title, url, own, proposed, read, inherited, isOfService, onClose }: FieldsProps) {
+  const [first] = useState(own);
+  const [settings, setSettings] = useState({ ...own, ...proposed });
   const input = (name: "every" | "keep" | "mode" | "command") => ({
     label: words[name],
     value: settings[name] ?? "",
     onChange: (text: string) => setSettings({ ...settings, [name]: text }),
   });
-  const given = Object.entries(settings).map(([name, text]) => [name, text.trim()]);
-  const act = () => put(url, { backup: Object.fromEntries(given.filter(([, text]) => text)) });
+  const act = async () => {
+    const wanted = merged<Partial<Settings>>(first, settings, await read());
+    const given = Object.entries(wanted).map(([name, text]) => [name, text?.trim()]);
+    await put(url, { backup: Object.fromEntries(given.filter(([, text]) => text)) });
+  };
   const usual = words[MODES.find((each) => each === inherited["mode"]) ?? "paused"];
   return (
     <Ask title={title} verb={common.save} onClose={onClose} act={act}>

@@ -20,6 +20,21 @@ export interface Draft<T> {
 
 const ask = (): string => words.lost;
 
+let unsavedForms = 0;
+const askIfUnsaved = (): string | null => (unsavedForms > 0 ? words.lost : null);
+
+/** Ask before the page is left, but keep nothing: for small forms, of which a page may have many. */
+export function useUnsaved(isChanged: boolean): void {
+  useLayoutEffect(() => {
+    if (!isChanged) return;
+    unsavedForms++;
+    leaving.value = askIfUnsaved;
+    return () => {
+      unsavedForms--;
+    };
+  });
+}
+
 /** Keep the values of a form under a name; `first` are those of the untouched form.  Each account has its own. */
 export function useDraft<T extends object>(name: string, first: T): Draft<T> {
   const key = `corral.draft.${me.value?.accountId ?? ""}.${name}`;

@@ -26,8 +26,9 @@ export function useShownAtField(error: Error | null): void {
 export function withLabel(message: string, name: string, label: string): string {
   const text = message.startsWith(`${name}: `) ? message.slice(name.length + 2) : message;
   // Names such as `command` are plain words, and may be meant as such.
-  if (!/^[a-z]+[A-Z]\w*$/.test(name)) return text;
+  if (!/^[a-z]+[A-Z.][\w.]*$/.test(name)) return text;
   // The input may take seconds or minutes.
   const withUnit = name.endsWith("Millis") ? text.replace(/ at (least|most) \d+$/, "$& ms") : text;
-  return withUnit.replace(new RegExp(`(?<![\\w\`'])${name}(?![\\w\`'])`), () => label);
+  const pattern = name.replaceAll(".", "\\.");
+  return withUnit.replace(new RegExp(`(?<![\\w\`'])${pattern}(?![\\w\`'])`), () => label);
 }

@@ -4,6 +4,8 @@ import { post, remove } from "../../api/client.ts";
 import type { Setting } from "../../api/types.ts";
 import { mayCreate } from "../../context.ts";
 import { ActionButton, Problem, useAction } from "../../parts/action.tsx";
+import { useUnsaved } from "../../parts/draft.ts";
+import { withLabel } from "../../parts/field-errors.ts";
 import { TextField } from "../../parts/form.tsx";
 import { Choice, Fold, Lines } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
@@ -189,12 +191,17 @@ export function SettingForm({ row, label, hint, after }: OneProps) {
   const [typed, setTyped] = useState<string | null>(null);
   const [isSaved, setSaved] = useState(false);
   const [isAsked, error, run] = useAction(async () => {
-    await post("/v1/settings", { name: row.name, value: typed?.trim() });
+    await post("/v1/settings", { name: row.name, value: typed?.trim() }).catch((problem: Error) => {
+      // The field that is wrong is `value`, but the message names the setting.
+      problem.message = withLabel(problem.message, row.name ?? "", label);
+      throw problem;
+    });
     setTyped(null);
     setSaved(true);
     after();
   });
   const isChanged = typed !== null && typed !== known;
+  useUnsaved(isChanged);
   const submit = (event: Event) => {
     event.preventDefault();
     if (isChanged) void run();
@@ -207,6 +214,8 @@ export function SettingForm({ row, label, hint, after }: OneProps) {
   const choices = CHOICES[row.name ?? ""];
   const field = {
     label,
+    name: "value",
+    error,
     value: typed ?? known,
     onChange: (text: string) => {
       setTyped(text);

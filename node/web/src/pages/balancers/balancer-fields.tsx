@@ -176,6 +176,26 @@ function Certificates({ value, change, error }: Props) {
   );
 }
 
+const targetOf = (rule: ReturnType<typeof ruleOf>): string => rule.selector ?? fullName(rule.serviceId ?? "", "");
+
+function describeRule(form: RuleForm): string {
+  const rule = ruleOf(form);
+  const route = `${listenerOf(rule)} → ${targetOf(rule)}:${rule.targetPort}`;
+  const priority = rule.priority !== null && `${words.priority} ${rule.priority}`;
+  return [route, priority, rule.sendProxy && words.sendProxy].filter(Boolean).join(", ");
+}
+
+/** Return the values of the form under their labels, with names in place of ids, to be compared. */
+export const describeBalancer = (form: BalancerForm) => ({
+  [words.rules]: form.rules.map(describeRule),
+  [words.access]: form.isInternal ? words.inside : words.public,
+  [words.sticky]: form.isSticky ? words.on : words.off,
+  [words.defaultCertificate]: certificateName(form.defaultCertificateId),
+  [words.otherCertificates]: form.certificateIds.map(certificateName),
+  [words.section("global")]: form.global,
+  [words.section("defaults")]: form.defaults,
+});
+
 /** The rules that are complete, each in a line. */
 export function RulesSummary({ form, ports }: { form: BalancerForm; ports: readonly string[] }) {
   const rules = form.rules.filter(isComplete).map(ruleOf);
@@ -185,8 +205,7 @@ export function RulesSummary({ form, ports }: { form: BalancerForm; ports: reado
     <ul class="stack">
       {rules.map((rule, at) => (
         <li key={at}>
-          <code>{listenerOf(rule)}</code> → <b>{rule.selector ?? fullName(rule.serviceId ?? "", "")}</b>:
-          {rule.targetPort}
+          <code>{listenerOf(rule)}</code> → <b>{targetOf(rule)}</b>:{rule.targetPort}
           {!open.has(rule.sourcePort) && <span class="soft"> ({words.inside})</span>}
         </li>
       ))}

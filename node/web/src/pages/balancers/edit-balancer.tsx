@@ -13,7 +13,7 @@ import { Known, LongForm } from "../../parts/long-form.tsx";
 import { go, type PageProps } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { servicePath, serviceWords } from "../services/service-menu.tsx";
-import { BalancerFields, RulesSummary, whatBalancerLacks } from "./balancer-fields.tsx";
+import { BalancerFields, describeBalancer, RulesSummary, whatBalancerLacks } from "./balancer-fields.tsx";
 import { words } from "./words.ts";
 
 /** Enough to pull an image. */
@@ -86,7 +86,7 @@ function Form({ service, hasLinks }: { service: Balancer; hasLinks: boolean }) {
       aside={
         <>
           {isOutdated && began && (
-            <Conflict began={fieldsOf(began, service)} now={fields} onMerge={() => merge(began)} />
+            <Conflict began={describeBalancer(began)} now={describeBalancer(now)} onMerge={() => merge(began)} />
           )}
           <RulesSummary form={value} ports={ports} />
           {hasLinks && <p class="soft">{words.linksToo}</p>}

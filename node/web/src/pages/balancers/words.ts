@@ -39,6 +39,8 @@ export const words = speak(
     internalHint: "Only containers reach it, by its name: the hosts open no port.",
     sticky: "Sticky sessions",
     stickyHint: "A cookie keeps each client with one container.",
+    on: "on",
+    off: "off",
     certificates: "Certificates",
     noCertificates:
       "This environment has no certificates. A service with a domain gets one by itself, without this balancer.",
@@ -107,6 +109,8 @@ export const words = speak(
     internalHint: "只有容器能通过名称访问它：主机不开放端口。",
     sticky: "会话保持",
     stickyHint: "通过 Cookie 让每个客户端固定访问同一个容器。",
+    on: "开启",
+    off: "关闭",
     certificates: "证书",
     noCertificates: "此环境还没有证书。带有域名的服务会自动获得证书，无需此负载均衡器。",
     toCertificates: "添加证书",

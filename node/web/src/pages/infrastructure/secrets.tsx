@@ -3,6 +3,7 @@
 import { KeyRound } from "lucide";
 import { useState } from "preact/hooks";
 import { post, put, remove } from "../../api/client.ts";
+import { changedFields } from "../../api/edits.ts";
 import type { Secret, SecretUse } from "../../api/types.ts";
 import { clock, inEnvironment, listUrl, mayCreate, store } from "../../context.ts";
 import { ChooseFile } from "../../parts/choose-file.tsx";
@@ -161,10 +162,14 @@ async function toBase64(value: Value): Promise<string> {
 function Edit({ row, onClose }: { row?: Secret; onClose: () => void }) {
   const [name, setName] = useState("");
   const [description, setDescription] = useState(row?.description ?? "");
+  const [first] = useState({ description });
   const [value, setValue] = useState<Value>("");
   const save = async () =>
     row
-      ? put(row.links["self"] ?? "", { description, value: value === "" ? null : await toBase64(value) })
+      ? put(row.links["self"] ?? "", {
+          ...changedFields(first, { description }),
+          value: value === "" ? null : await toBase64(value),
+        })
       : post(listUrl("secrets"), { name: name.trim(), description, value: await toBase64(value) });
   return (
     <Ask

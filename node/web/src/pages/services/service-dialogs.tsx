@@ -1,13 +1,14 @@
 /** What is asked before a service is changed, stopped or deleted. */
 
 import { useState } from "preact/hooks";
-import { post, put } from "../../api/client.ts";
-import { changedFields } from "../../api/edits.ts";
+import { get, post, put } from "../../api/client.ts";
+import { changedFields, merged, withChanges } from "../../api/edits.ts";
 import { isBuiltIn, runsContainers } from "../../api/services.ts";
 import type { Environment, Service } from "../../api/types.ts";
 import { inEnvironment, store } from "../../context.ts";
-import { ReachFields, reachFields, reachOf } from "../../launch/reach.tsx";
-import { type ScheduleDraft, ScheduleFields, scheduleBody, scheduleOf } from "../../launch/schedule.tsx";
+import { splitDomain } from "../../launch/domains.tsx";
+import { entriesOf, ReachFields, reachFields, reachOf } from "../../launch/reach.tsx";
+import { ScheduleFields, scheduleBody, scheduleOf } from "../../launch/schedule.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { AskWithEffects, removalOf } from "../../parts/dry-run.tsx";
 import { TextField } from "../../parts/form.tsx";
@@ -65,17 +66,30 @@ export function EditNames({ row, onClose }: { row: Environment; onClose: () => v
   );
 }
 
+const editableOf = (service: Service) => ({
+  name: service.name ?? "",
+  description: service.description ?? "",
+  schedule: scheduleOf(service),
+  ...reachOf(service),
+});
+type Editable = ReturnType<typeof editableOf>;
+
+/** Apply the changes that led from `first` to `mine` to the service as it is now. */
+async function saveChanges(url: string, first: Editable, mine: Editable): Promise<void> {
+  const service = await get<Service>(url);
+  const now = editableOf(service);
+  const addressOf = (domain: string) => splitDomain(domain).address;
+  const domains = withChanges(first.domains, entriesOf(mine.domains), now.domains, addressOf);
+  const { schedule, ...others } = changedFields(now, { ...merged(first, mine, now), domains });
+  await put(url, { ...reachFields(others, service), ...(schedule && { schedule: scheduleBody(schedule) }) });
+}
+
 /** Change all of a service that needs no new containers. */
 export function EditService({ service, onClose }: Props) {
-  const [first] = useState({ name: service.name ?? "", description: service.description ?? "", ...reachOf(service) });
+  const [first] = useState(() => editableOf(service));
   const [value, setValue] = useState(first);
-  const change = (patch: Partial<typeof first>) => setValue({ ...value, ...patch });
-  const [schedule, setSchedule] = useState<ScheduleDraft | null>(null);
-  const act = () =>
-    put(service.links["self"] ?? "", {
-      ...reachFields(changedFields(first, value), service),
-      ...(schedule && { schedule: scheduleBody(schedule) }),
-    });
+  const change = (patch: Partial<Editable>) => setValue({ ...value, ...patch });
+  const act = () => saveChanges(service.links["self"] ?? "", first, value);
   return (
     <Ask title={words.editTitle(service.name ?? service.id)} verb={common.save} onClose={onClose} act={act}>
       {(error: Error | null) => (
@@ -93,7 +107,7 @@ export function EditService({ service, onClose }: Props) {
             onChange={(description) => change({ description })}
           />
           {service.schedule && (
-            <ScheduleFields value={schedule ?? scheduleOf(service)} onChange={setSchedule} error={error} />
+            <ScheduleFields value={value.schedule} onChange={(schedule) => change({ schedule })} error={error} />
           )}
           <ReachFields type={service.type} value={value} change={change} error={error} />
         </>
