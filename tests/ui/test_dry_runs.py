@@ -3,7 +3,7 @@
 import pytest
 from playwright.sync_api import Page, expect
 
-from scripts.lightlib.cluster import LightCluster
+from scripts.lightlib.cluster import LightCluster, LightNode, eventually
 from tests.ui.conftest import PROJECT, address_of, wait_state
 from tests.ui.test_recovery import choose
 from tests.ui.test_remedies import confirm
@@ -48,6 +48,51 @@ def test_rollback_of_a_balancers_port_asks_first(page: Page, cluster: LightClust
     expect(page.get_by_role("region", name="This stops working")).to_contain_text("without a ruleshop/lb :10080")
     confirm(page, "Roll back")
     assert wait_state(node, path, "active")["launchConfig"]["ports"][0].startswith("10080")
+
+
+def deploy_twice(node: LightNode, first: dict[str, str], second: dict[str, str]) -> str:
+    """Make the stack `shop`, upgrade it once it runs, and return its id."""
+    stack = node.ask("POST", f"{PROJECT}/environments", {"name": "shop", "startOnCreate": True, **first}).body["id"]
+    for service in node.ask("GET", f"{PROJECT}/services?environmentId={stack}").body["data"]:
+        wait_state(node, f"services/{service['id']}", "active")
+    if "releaseKey" in first:
+        wait_release(node, stack)
+    assert node.ask("POST", f"{PROJECT}/environments/{stack}?action=upgrade", second).status == 202
+    return str(stack)
+
+
+def wait_release(node: LightNode, stack: str) -> None:
+    path = f"{PROJECT}/environments/{stack}"
+    eventually(lambda: node.ask("GET", path).body["release"]["state"] == "succeeded", "the release has succeeded")
+
+
+def test_rollback_in_the_list_of_stacks_asks_first(page: Page, cluster: LightCluster) -> None:
+    node, files = cluster.nodes[0], "web:\n  image: nginx\n  ports: ['{}:80']\n"
+    stack = deploy_twice(node, {"dockerCompose": files.format(10080)}, {"dockerCompose": files.format(10081)})
+    wait_state(node, f"environments/{stack}", "upgraded")
+    page.goto(address_of(node, "/env/1a5/apps/stacks"))
+    choose(page, "shop", "Roll back")
+    expect(page.get_by_role("region", name="This goes")).to_contain_text("shop/web 10081")
+    assert node.ask("GET", f"{PROJECT}/environments/{stack}").body["state"] == "upgraded"
+    confirm(page, "Roll back")
+    wait_state(node, f"environments/{stack}", "active")
+
+
+@pytest.mark.tier(2)
+def test_rollback_to_a_release_asks_about_data_and_names_what_it_stops(page: Page, cluster: LightCluster) -> None:
+    node, files = cluster.nodes[0], "services:\n  db:\n    image: redis:{}\n    volumes: ['rows:/data']\n"
+    later = files.format(8) + "  web:\n    image: nginx\n"
+    stack = deploy_twice(
+        node, {"releaseKey": "a", "dockerCompose": files.format(7)}, {"releaseKey": "b", "dockerCompose": later}
+    )
+    wait_release(node, stack)
+    page.goto(address_of(node, f"/env/1a5/apps/stacks/{stack}?tab=releases"))
+    page.get_by_role("button", name="Roll back…").click()
+    expect(page.get_by_role("dialog").get_by_role("button", name="Roll back")).to_be_disabled()
+    page.get_by_label("Roll back despite this risk").check()
+    expect(page.get_by_role("region", name="This stops working")).to_contain_text("are stoppedshop/web")
+    confirm(page, "Roll back")
+    expect(page.get_by_text("Rollback to release 1")).to_be_visible()
 
 
 def test_deactivating_an_environment_names_who_is_locked_out(page: Page, cluster: LightCluster) -> None:

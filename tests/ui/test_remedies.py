@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Locator, Page, Route, expect
 
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually
 from tests.ui.conftest import NETWORK, PROJECT, address_of, findings_of, wait_state
@@ -22,6 +22,22 @@ def confirm(page: Page, verb: str) -> None:
     assert not findings_of(page)
     button.click()
     expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def fail_while_held(page: Page, verb: str, request: str) -> None:
+    """Press the button of the open dialog; it must stay while `request` is under way, and show that it has failed."""
+    form, held = page.get_by_role("dialog"), list[Route]()
+    page.route(request, lambda route: held.append(route), times=1)
+    with page.expect_request(request):
+        form.get_by_role("button", name=verb, exact=True).click()
+    expect(form.get_by_role("button", name="Cancel")).to_be_disabled()
+    for _ in range(2):  # Browsers insist at the second time.
+        page.keyboard.press("Escape")
+        expect(form).to_be_visible()
+    assert not page.evaluate("dispatchEvent(new Event('beforeunload', {cancelable: true}))"), "a reload must ask"
+    held[0].fulfill(status=409, json={"type": "error", "code": "Conflict", "detail": "the disk is full"})
+    expect(form.get_by_role("alert")).to_contain_text("the disk is full")
+    expect(form.get_by_role("button", name="Cancel")).to_be_enabled()
 
 
 def stack_page(node: LightNode, service: str, tab: str = "") -> str:
@@ -151,6 +167,30 @@ def test_stack_is_cloned_after_its_plan(page: Page, node: LightNode) -> None:
     expect(page.get_by_role("row", name="db")).to_contain_text("active")
 
 
+def test_clone_holds_the_page_and_says_so_if_it_has_not_got_its_data(
+    page: Page, node: LightNode, tmp_path: Path
+) -> None:
+    service, folder = run_service(node, "wares"), str(tmp_path / "repository")
+    node.ask("POST", f"{PROJECT}/backuprepositories", {"location": folder, "password": PASSPHRASE})
+    add_snapshot(node, folder, "wares", "mode=paused")
+    page.goto(stack_page(node, service))
+    choose(page, "shop", "Clone")
+    form = page.get_by_role("dialog")
+    form.get_by_label("Name").fill("trial")
+    form.get_by_label("Fill its volumes").check()
+    fail_while_held(page, "Clone", "**/volumetasks")
+    [clone] = node.ask("GET", f"{PROJECT}/environments?name=trial").body["data"]
+    assert "has not got its data" in clone["description"]
+
+    page.route("**/volumetasks", lambda route: route.fulfill(status=201, json={"id": "done"}))
+    page.route("**/volumetasks/done", lambda route: route.fulfill(json={"state": "done", "transitioning": "no"}))
+    form.get_by_label("Name").fill("second")
+    expect(form).to_contain_text("second_wares gets the data")
+    confirm(page, "Clone")
+    expect(page.get_by_role("heading", level=1)).to_have_text("second")
+    expect(page.get_by_text("a clone of shop")).to_be_visible()
+
+
 def test_standby_is_set_and_takes_over_with_and_without_its_primary(page: Page, own_cluster: LightCluster) -> None:
     first, second = own_cluster.nodes
     for host in ("1h1", "1h2"):
@@ -163,6 +203,7 @@ def test_standby_is_set_and_takes_over_with_and_without_its_primary(page: Page, 
     assert not findings_of(page)
     standby.get_by_role("button", name="Fail over shop").click()
     expect(form).to_contain_text("they start on h2. Nothing is lost.")
+    fail_while_held(page, "Fail over", "**/*action=movevolumes")
     confirm(page, "Fail over")
     expect(standby).to_contain_text("Data onh2Copy onh1")
 
@@ -193,12 +234,13 @@ def test_deleting_a_dead_host_offers_its_rescue_which_asks_before_it_gives_data_
     page.get_by_role("dialog").get_by_role("button", name="Rescue h2").click()
     form = page.get_by_role("dialog", name="Rescue h2")
     expect(form).to_contain_text(re.compile(r"saved comes to h1 from its backup of .* ago\)"))
-    expect(form).to_contain_text("Its services start empty: unsaved (no backup)")
+    expect(form).to_contain_text("This data is lost: unsaved (no backup)")
     form.get_by_label("Type h2 to confirm").fill("h2")
     expect(form.get_by_role("button", name="Rescue")).to_be_disabled()
     form.get_by_label("Give up the data").check()
     expect(form.get_by_role("button", name="Rescue")).to_be_enabled()
     assert not findings_of(page)
+    fail_while_held(page, "Rescue", "**/volumetasks")
 
 
 def test_host_becomes_a_worker_and_a_manager_again(page: Page, own_cluster: LightCluster) -> None:

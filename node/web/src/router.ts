@@ -18,8 +18,18 @@ export const place = signal(read());
 /** Asked before the page is left; returns why not, if something would be lost. */
 export const leaving = signal<(() => string | null) | null>(null);
 
-/** The page shows something that cannot be shown again: nothing leads away from it, not even the Back button. */
+/** Something would be lost with the page: nothing leads away from it, not even the Back button, and a reload asks first. */
 export const isPageHeld = signal(false);
+
+/** Hold the page, and the `Ask` that began it, during work whose next step or outcome only this page knows. */
+export async function holdPage<T>(work: () => Promise<T>): Promise<T> {
+  isPageHeld.value = true;
+  try {
+    return await work();
+  } finally {
+    isPageHeld.value = false;
+  }
+}
 
 /** Show another address; `replace` for what should not be a step for the Back button. */
 export function go(to: string, replace = false): void {

@@ -74,6 +74,7 @@ export interface AskProps {
   readonly onClose: () => void;
   /** What the button does, `Delete`. */
   readonly verb: string;
+  /** While it is in `holdPage`, the dialog cannot be closed. */
   readonly act: () => Promise<unknown>;
   /** Inputs may show the error that names them. */
   readonly children?: ComponentChildren | ((error: Error | null) => ComponentChildren);
@@ -120,12 +121,13 @@ export function Ask({
   const [isAsked, error, run] = useAction(act);
   const [typed, setTyped] = useState("");
   const isReady = !isAsked && !isReadOnly.value && why === null && (name === undefined || typed === name);
+  const isHeld = isAsked && isPageHeld.value;
   const submit = async (event: Event) => {
     event.preventDefault();
     if (isReady && (await run()) && !staysOpen) onClose();
   };
   return (
-    <Dialog title={title} onClose={onClose} isWide={isWide}>
+    <Dialog title={title} onClose={onClose} isWide={isWide} isHeld={isHeld}>
       <form class="stack" onSubmit={(event) => void submit(event)}>
         <FormError value={error}>{typeof children === "function" ? children(error) : children}</FormError>
         {name !== undefined && (
@@ -136,7 +138,7 @@ export function Ask({
         )}
         <Problem error={error} />
         <footer class="line">
-          <button type="button" class="button push" onClick={onClose}>
+          <button type="button" class="button push" disabled={isHeld} onClick={onClose}>
             {common.cancel}
           </button>
           <button

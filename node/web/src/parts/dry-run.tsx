@@ -1,7 +1,9 @@
 /** Questions that show the cluster's dry run of their change: by name, what goes and what stays. */
+import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { request } from "../api/client.ts";
 import type { ChangeEffect, ChangePlan } from "../api/types.ts";
+import { holdPage } from "../router.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
@@ -18,6 +20,7 @@ const words = speak(
     apiKey: "Access by API keys",
     stack: "Stacks",
     service: "Services",
+    stoppedService: "Services that are stopped",
     container: "Containers, with their files outside of volumes",
     domain: "Domains",
     port: "Published ports",
@@ -45,6 +48,7 @@ const words = speak(
     apiKey: "API 密钥的访问权限",
     stack: "应用栈",
     service: "服务",
+    stoppedService: "将被停止的服务",
     container: "容器及其卷以外的文件",
     domain: "域名",
     port: "发布的端口",
@@ -80,20 +84,24 @@ export const removalOf = (row: { links: Readonly<Record<string, string>> }): Cha
 });
 
 /** Return the effects of a change, without making it.  Throws its refusal. */
-export async function effectsOf({ method, url }: Change): Promise<readonly ChangeEffect[]> {
+export async function effectsOf({ method, url }: Change, body?: object): Promise<readonly ChangeEffect[]> {
   const dry = `${url}${url.includes("?") ? "&" : "?"}dryRun=true`;
-  return (await request<ChangePlan>(method, dry)).body.effects;
+  return (await request<ChangePlan>(method, dry, body)).body.effects;
 }
 
-async function effectsOfAll(changes: readonly Change[]): Promise<readonly ChangeEffect[]> {
+async function effectsOfAll(changes: readonly Change[], body?: object): Promise<readonly ChangeEffect[]> {
   const found: ChangeEffect[] = [];
-  for (const change of changes) found.push(...(await effectsOf(change)));
+  for (const change of changes) found.push(...(await effectsOf(change, body)));
   return found;
 }
 
 interface Props extends Omit<AskProps, "act" | "why" | "name" | "children"> {
   /** They are made one after the other: the first that fails stops the rest. */
   readonly changes: readonly Change[];
+  /** It is sent with each change; another one has another dry run. */
+  readonly body?: object;
+  /** Inputs for `body`, which may depend on the refusal of the dry run or of the change. */
+  readonly children?: (refusal: Error | null) => ComponentChildren;
   readonly onDone?: (() => unknown) | undefined;
   readonly says?: string | false;
   /** Returns the name to type first, if these effects need that. */
@@ -101,23 +109,31 @@ interface Props extends Omit<AskProps, "act" | "why" | "name" | "children"> {
 }
 
 /** The button waits for the dry run. */
-export function AskWithEffects({ changes, onDone, says, nameFor, ...ask }: Props) {
+export function AskWithEffects({ changes, body, children, onDone, says, nameFor, ...ask }: Props) {
   // Fixed when the dialog opens: rows that are being removed have no dry run.
   const [planned] = useState(changes);
-  const { value: effects, error } = useLoaded("effects", [], () => effectsOfAll(planned));
+  const { value: effects, error } = useLoaded(JSON.stringify(body ?? {}), [], () => effectsOfAll(planned, body));
+  const send = async () => {
+    for (const { method, url } of planned) await request(method, url, body);
+  };
   const act = async () => {
-    for (const { method, url } of planned) await request(method, url);
+    await (planned.length > 1 ? holdPage(send) : send());
     await onDone?.();
   };
   const name = effects && nameFor?.(effects);
   return (
     <Ask {...ask} act={act} why={effects ? null : (error?.message ?? common.loading)} {...(name && { name })}>
-      {says && <p>{says}</p>}
-      <Problem error={error} />
-      {!effects && !error && <p class="soft">{common.loading}</p>}
-      {FATES.map((fate) => (
-        <Fate key={fate} fate={fate} effects={effects?.filter((each) => each.fate === fate) ?? []} />
-      ))}
+      {(refusal) => (
+        <>
+          {says && <p>{says}</p>}
+          <Problem error={error} />
+          {!effects && !error && <p class="soft">{common.loading}</p>}
+          {FATES.map((fate) => (
+            <Fate key={fate} fate={fate} effects={effects?.filter((each) => each.fate === fate) ?? []} />
+          ))}
+          {children?.(refusal ?? error)}
+        </>
+      )}
     </Ask>
   );
 }

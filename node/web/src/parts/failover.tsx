@@ -5,6 +5,7 @@ import { failOver, followMove } from "../api/data-tasks.ts";
 import { isAway } from "../api/hosts.ts";
 import type { Standby } from "../api/types.ts";
 import { clock, listUrl, store } from "../context.ts";
+import { holdPage } from "../router.ts";
 import { common } from "../words/common.ts";
 import { formatAgo, formatTime, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
@@ -103,12 +104,13 @@ export function FailOver({ remedy, onClose }: RemedyProps) {
   const [isForced, setForced] = useState(false);
   const isLossy = !!standby?.isHostDown || isForced;
   const needed = listVolumes(standby?.needed ?? []);
-  const act = async () => {
+  const takeOver = async () => {
     if (!standby) return;
     if (isLossy) return failOver(standby, isForced);
     await move.start();
     await followMove(standby);
   };
+  const act = () => holdPage(takeOver);
   const missing = value ? words.noCopy : common.loading;
   const why = !standby ? missing : !isLossy ? move.why : needed && !isForced ? words.withoutHint : null;
   return (

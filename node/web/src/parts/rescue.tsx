@@ -5,6 +5,7 @@ import { failOver, restore, type Snapshot } from "../api/data-tasks.ts";
 import { isAway, nameOf } from "../api/hosts.ts";
 import type { Host, RescuePlan, Standby } from "../api/types.ts";
 import { listUrl, store } from "../context.ts";
+import { holdPage } from "../router.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
@@ -31,7 +32,7 @@ const words = speak(
     nothing: "None of its data has a standby copy or a backup that can be restored there.",
     needs: (stack: string, host: string) => `${stack} starts on ${host}, and needs more data there: choose ${host}.`,
     giveUp: "Give up the data that cannot be restored",
-    giveUpHint: (names: string) => `Its services start empty: ${names}`,
+    giveUpHint: (names: string) => `This data is lost: ${names}. If a service uses it, that service starts empty.`,
   },
   {
     verb: "抢救",
@@ -46,7 +47,7 @@ const words = speak(
     nothing: "它的数据都没有备用副本，也没有能在该主机上恢复的备份。",
     needs: (stack: string, host: string) => `${stack} 将在 ${host} 上启动，并在那里需要更多数据：请选择 ${host}。`,
     giveUp: "放弃无法恢复的数据",
-    giveUpHint: (names: string) => `其服务将以空数据启动：${names}`,
+    giveUpHint: (names: string) => `这些数据将丢失：${names}。如有服务使用它们，该服务将以空数据启动。`,
   },
 );
 
@@ -90,7 +91,7 @@ export function Rescue({ remedy, onClose }: RemedyProps) {
   const [loseData, setLoseData] = useState(false);
   const act = async () => {
     try {
-      if (plan) await rescue(plan, deadId, hostId, loseData);
+      if (plan) await holdPage(() => rescue(plan, deadId, hostId, loseData));
     } catch (failure) {
       setFailures(failures + 1); // What is done already leaves the plan.
       throw failure;

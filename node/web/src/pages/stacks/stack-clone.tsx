@@ -1,6 +1,6 @@
 /** Makes a running copy of a stack, with empty volumes or with those of its newest snapshots. */
 import { useState } from "preact/hooks";
-import { get, post } from "../../api/client.ts";
+import { get, post, put } from "../../api/client.ts";
 import { restore, type Snapshot } from "../../api/data-tasks.ts";
 import { nameOf } from "../../api/hosts.ts";
 import { copyName } from "../../api/services.ts";
@@ -13,7 +13,7 @@ import { TextField } from "../../parts/form.tsx";
 import { Flag } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { Message } from "../../parts/message.tsx";
-import { go } from "../../router.ts";
+import { go, holdPage } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 
@@ -28,6 +28,8 @@ export const cloneWords = speak(
     isEmpty: (volume: string) => `${volume} starts empty`,
     gets: (volume: string, source: string, age: string) => `${volume} gets the data of ${source} as of ${age}`,
     leftOut: "Left out of",
+    unfilled:
+      "This clone has not got its data, and would start empty. If its cloning was interrupted, delete it, and clone again.",
     stopped: (name: string, why: string) => `${why}; ${name} stays stopped: delete it, and clone again`,
   },
   {
@@ -40,6 +42,7 @@ export const cloneWords = speak(
     isEmpty: (volume: string) => `${volume} 以空数据启动`,
     gets: (volume: string, source: string, age: string) => `${volume} 将获得 ${source} 在 ${age} 的数据`,
     leftOut: "未包含：",
+    unfilled: "此克隆尚未获得数据，启动后数据为空。如果克隆已中断，请删除它，然后重新克隆。",
     stopped: (name: string, why: string) => `${why}；${name} 保持停止：请删除它，然后重新克隆`,
   },
 );
@@ -47,11 +50,14 @@ const words = cloneWords;
 
 type Restore = { readonly host: string; readonly snapshots: Record<string, string> };
 
-/** Restore the volumes of a stopped clone, and start it. */
+/** Restore the volumes of a stopped clone, and start it.  Until then its description warns, in case this page goes. */
 async function fill(clone: Environment, { restores, services }: ClonePlan): Promise<void> {
+  const url = listUrl(`environments/${clone.id}`);
+  await put(url, { description: words.unfilled });
   for (const { host, snapshots } of (restores?.tasks ?? []) as readonly Restore[]) {
     await restore(store.value?.rows("hosts").find((each) => nameOf(each) === host)?.id ?? host, snapshots);
   }
+  await put(url, { description: clone.description });
   const made = await get<{ data: Service[] }>(`${listUrl("services")}?environmentId=${clone.id}&limit=-1`);
   for (const { name, actions } of made.data) {
     if (services.includes(name ?? "") && actions["activate"]) await post(actions["activate"]);
@@ -66,13 +72,17 @@ export function CloneStack({ stack, onClose }: { stack: Environment; onClose: ()
   const { value: plan, error } = useLoaded(name && `${name}/${withData}`, [], () =>
     post<ClonePlan>(stack.actions["planclone"] ?? "", { name, planData: withData }),
   );
-  const act = async () => {
+  const make = async () => {
     const clone = await post<Environment>(stack.actions["clone"] ?? "", { name, forRestore: withData });
     if (plan?.restores) {
       await fill(clone, plan).catch((failure: Error) =>
         Promise.reject(new Error(words.stopped(name, failure.message))),
       );
     }
+    return clone;
+  };
+  const act = async () => {
+    const clone = await holdPage(make);
     go(inEnvironment(`apps/stacks/${clone.id}`));
   };
   const lacksBackup = plan?.restores?.snapshots.length === 0;

@@ -6,6 +6,7 @@ import type { Environment } from "../../api/types.ts";
 import { store } from "../../context.ts";
 import { Ask } from "../../parts/dialog.tsx";
 import { AskWithEffects, removalOf } from "../../parts/dry-run.tsx";
+import { holdPage } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { count, speak } from "../../words/index.ts";
 
@@ -64,7 +65,7 @@ async function forEach(stacks: readonly Environment[], act: (stack: Environment)
 }
 
 export function StopStack({ stacks, onClose }: Props) {
-  const act = () => forEach(stacks, (stack) => post(stack.actions["deactivateservices"] ?? ""));
+  const act = () => holdPage(() => forEach(stacks, (stack) => post(stack.actions["deactivateservices"] ?? "")));
   return (
     <Ask title={stackWords.stopTitle(nameOf(stacks))} verb={common.stop} onClose={onClose} act={act}>
       <p>{stackWords.stopSays(...countAll(stacks))}</p>

@@ -1,10 +1,10 @@
 /** A stack's releases, with their changes, the log of a failure, and the way back. */
 import { useState } from "preact/hooks";
-import { ApiError, post } from "../../api/client.ts";
+import { ApiError } from "../../api/client.ts";
 import type { Environment, Release } from "../../api/types.ts";
 import { AbandonData } from "../../parts/abandon-data.tsx";
 import { Problem } from "../../parts/action.tsx";
-import { Ask } from "../../parts/dialog.tsx";
+import { AskWithEffects } from "../../parts/dry-run.tsx";
 import { Flag } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { Message } from "../../parts/message.tsx";
@@ -84,19 +84,24 @@ export function Releases({ stack }: { stack: Environment }) {
 function RollBack({ stack, number, onClose }: { stack: Environment; number: number; onClose: () => void }) {
   const [downgrade, setDowngrade] = useState(false);
   const [abandonData, setAbandonData] = useState<readonly string[]>([]);
-  const act = () => post(stack.actions["restorerelease"] ?? "", { number, downgrade, abandonData });
   return (
-    <Ask title={words.rollBackTitle(number)} verb={words.rollBack} onClose={onClose} act={act}>
+    <AskWithEffects
+      title={words.rollBackTitle(number)}
+      verb={words.rollBack}
+      says={words.says}
+      changes={[{ method: "POST", url: stack.actions["restorerelease"] ?? "" }]}
+      body={{ number, downgrade, abandonData }}
+      onClose={onClose}
+    >
       {(error) => (
         <>
-          <p>{words.says}</p>
           <AbandonData error={error} value={abandonData} onChange={setAbandonData} />
           {(downgrade || (error instanceof ApiError && error.field === "downgrade")) && (
             <Flag label={words.downgrade} value={downgrade} onChange={setDowngrade} />
           )}
         </>
       )}
-    </Ask>
+    </AskWithEffects>
   );
 }
 

@@ -18,6 +18,7 @@ import { queryOf, setQuery } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 import { catalogWords, UpgradeAvailable, useOrigins } from "../catalog/origin.tsx";
+import { useRollback } from "../services/rollback.tsx";
 import { FirstDomain } from "../services/service-domains.tsx";
 import { otherKinds, ServiceMenu, servicePath, serviceWords } from "../services/service-menu.tsx";
 import { DeleteStack, StopStack, stackWords } from "./stack-dialogs.tsx";
@@ -284,6 +285,7 @@ function StackMenu({ stack, services, onAsk }: { stack: Environment; services: r
   const mayStart = activateservices && services.some((each) => each.actions["activate"]);
   const mayStop = deactivateservices && services.some((each) => each.actions["deactivate"]);
   const isOpen = !services.some(isBuiltIn);
+  const [rollBack, rollbackDialog] = useRollback();
   return (
     <div class="push">
       <Menu
@@ -291,7 +293,7 @@ function StackMenu({ stack, services, onAsk }: { stack: Environment; services: r
         items={[
           mayStart ? { label: common.start, act: () => post(activateservices) } : null,
           finishupgrade ? { label: serviceWords.finish, act: () => post(finishupgrade) } : null,
-          rollback ? { label: serviceWords.rollback, act: () => post(rollback) } : null,
+          rollback ? { label: serviceWords.rollback, act: () => rollBack(rollback) } : null,
           isOpen && mayCreate("service")
             ? { label: words.addService, href: inEnvironment(`apps/add-service?stackId=${stack.id}`) }
             : null,
@@ -303,6 +305,7 @@ function StackMenu({ stack, services, onAsk }: { stack: Environment; services: r
           remove ? { label: `${common.delete}…`, act: () => onAsk("delete"), isBad: true } : null,
         ]}
       />
+      {rollbackDialog}
     </div>
   );
 }
