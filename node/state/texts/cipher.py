@@ -10,7 +10,7 @@ import re
 import zlib
 from base64 import b85decode, b85encode
 from collections.abc import Sequence
-from functools import lru_cache
+from functools import cache, lru_cache, partial
 
 import msgspec
 
@@ -107,9 +107,10 @@ def has_texts(command: c.AnyCommand) -> bool:
 
 def seal_command(cipher: TextCipher, state: State, command: c.AnyCommand) -> c.AnyCommand:
     """Return a command with its private texts sealed. `cipher` must be a manager's."""
+    seal_once = cache(cipher.seal)  # Services that share an env file repeat all its values.
 
     def sealed[T](value: T, environment_id: int) -> T:
-        result: T = map_private(value, lambda text: cipher.seal(environment_id, text))
+        result: T = map_private(value, partial(seal_once, environment_id))
         return result
 
     def single(each: c.SingleCommand) -> c.SingleCommand:
