@@ -1,4 +1,4 @@
-"""Drives the core (protocol.raft, which has no I/O): persists, sends and applies its output, in that order.
+"""Drives the core (protocol.raft, which has no I/O): gives it its input, and its output to node.consensus.output.
 
 One task owns the core, and decides nothing itself. Input that arrives during a disk write becomes the next batch, or
 step (group commit). While that task is idle, heartbeat replies go straight to the core, since they cause no output. If
@@ -16,56 +16,50 @@ from random import Random
 
 import trio
 
-from node.commands import AdmitHost, AnyCommand, RemoveHost
+from node.commands import AnyCommand, RemoveHost
 from node.consensus.caught_up import CatchUpTracker
-from node.consensus.clocks import VoterClocks, with_time
-from node.consensus.commit_notifier import CommitNotifier
+from node.consensus.clocks import VoterClocks
 from node.consensus.context import ConsensusContext
 from node.consensus.core_failure import BrokenCoreError, CoreFailureTracker
 from node.consensus.crash_loop import CrashLoopError, CrashLoopGuard
 from node.consensus.disk_failure import DiskFailureTracker, make_idle_core, transfer_on_failure
 from node.consensus.forwarder import SUBMIT, SUBMIT_MANY
+from node.consensus.gate import ProposalGate
 from node.consensus.generations import GenerationFence, split_tag
 from node.consensus.group import GroupProtocols
 from node.consensus.inbox import Inbox
-from node.consensus.keepalives import Keepalives
 from node.consensus.local_replica import LocalReplica
 from node.consensus.log_copies import BackUpLog, LogCopies
-from node.consensus.output_order import durable_before, needs_write, split_sends
+from node.consensus.output import OutputRunner, output_replacing_all
 from node.consensus.pause_detector import PauseDetector
-from node.consensus.ports import CipherOf, Storage, StoreFailedError, Transport as Transport
-from node.consensus.proposals import Proposals, Verdicts
+from node.consensus.ports import CipherOf, Storage, StoreFailedError, Transport
+from node.consensus.proposals import Proposals
 from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
 from node.consensus.state_machine import StateMachine
-from node.migrations.reading import Fold, StoredState
-from node.model import Done, Refused
+from node.migrations.reading import Fold
+from node.model import Done
 from node.parts import Part
 from node.peers.rpc import RpcHandler
-from node.plan.barrier import are_changes_paused, explain_pause, is_before_barrier, may_propose
+from node.plan.barrier import explain_pause, is_before_barrier
 from node.plan.host.problems import Problem
 from node.ports import Offload
 from node.replica_ports import MemberView, Unavailable
 from node.runtime.alarm import DeadlineTimer
 from node.runtime.error_groups import first_error
-from node.runtime.failpoints import failpoint
 from node.runtime.logs import describe_error
 from node.runtime.notify import notify
 from node.runtime.supervisor import Supervisor
-from node.state.texts.view import OpenView
 from protocol.errors import ProtocolError
-from protocol.ids import Index, NodeId
+from protocol.ids import NodeId
 from protocol.messages import Kind
 from protocol.raft.core import Raft
-from protocol.raft.messages import Config, Entry, RaftMessage, unwrap
+from protocol.raft.messages import Config, unwrap
 from protocol.raft.vocabulary import (
     DEFAULT_LIMITS,
     ConfigChanged,
-    Envelope,
-    HardState,
     LeaderChanged,
     Limits,
     Output,
-    SavedState,
     Snapshot,
     Timing,
 )
@@ -82,9 +76,6 @@ COPY_RETRY = 1.0
 
 A node makes this backup before it switches to a new generation.
 """
-
-PAUSE_RETRY = 5.0
-"""Seconds after which a client should repeat a change that an upgrade has paused."""
 
 log = logging.getLogger("corral.consensus")
 
@@ -129,16 +120,23 @@ class Consensus(LocalReplica):
     ) -> None:
         """`before_part` is awaited once, with the state from the disk, before this node sends or answers anything."""
         self._me, self._on_unreadable, self._before_part = me, on_unreadable, before_part
-        self._storage, self._transport, self._now_ms, self._rng = storage, transport, now_ms, rng
+        self._storage, self._now_ms, self._rng = storage, now_ms, rng
         self._timing, self._limits = timing or Timing(), limits
         self.crash_loop = crash_loop or CrashLoopGuard()
         self._wake, self._alarm = trio.Event(), DeadlineTimer(self._wake_up)
         self._inbox, self._steps_without_timer = Inbox(), 0
-        self._notifier, self._pauses = CommitNotifier(), PauseDetector(self._timing.heartbeat_interval)
+        self._pauses = PauseDetector(self._timing.heartbeat_interval)
         self._calls: list[Callable[[Raft, float], None]] = []
         self._machine = machine = self._make_machine(offload, fold, cipher_of)
         self._context = ConsensusContext(me, transport, machine, members, self._call, self._timing.heartbeat_interval)
         self.fence = GenerationFence(self._context.state)
+        self._snapshots = Snapshots(
+            self._context, storage, offload, now_ms, every=snapshot_every, guard=self.crash_loop
+        )
+        self._output = OutputRunner(
+            self._context, storage, self._snapshots, self.fence, now_ms, self._timing.heartbeat_interval
+        )
+        self._gate = ProposalGate(self, machine, self._snapshots)
         self._proposals: Proposals = Proposals(
             me,
             transport,
@@ -148,19 +146,15 @@ class Consensus(LocalReplica):
             wake=self._wake_up,
             rng=rng,
             retry_interval=self._timing.heartbeat_interval,
-            validate=self._validate,
+            validate=self._gate.validate,
             seal=lambda command: machine.seal(command, leads=self.leads_currently),
-        )
-        self._snapshots = Snapshots(
-            self._context, storage, offload, now_ms, every=snapshot_every, guard=self.crash_loop
         )
         self._copies: LogCopies = LogCopies(self._context, self._snapshots, keep_old)
         self._group: GroupProtocols = GroupProtocols(self._context, offload=offload, make_snapshot=self._snapshots.make)
         self.quotas, self.supervisor = machine.quotas, supervisor or Supervisor()
         """`quotas` tracks how much of the state's size limits is used. `supervisor` runs the background tasks."""
         self._group_listeners: list[Callable[[], None]] = []
-        self._commit_on_disk, self._caught_up = Index(0), CatchUpTracker()
-        self._keepalives = Keepalives(self._timing.heartbeat_interval)
+        self._caught_up = CatchUpTracker()
         self._stale_since: int | None = None
         self._disk, self._core, self._clocks = DiskFailureTracker(), CoreFailureTracker(), VoterClocks()
 
@@ -337,7 +331,7 @@ class Consensus(LocalReplica):
     async def _make_core(self) -> Raft:
         """Make a core from what is on the disk, and from nothing else."""
         saved, commit = await self._storage.load()
-        await self._restore(saved, commit)
+        await self._output.restore(saved, commit)
         self._context.raft = Raft(
             self._me,
             saved=saved,
@@ -382,8 +376,7 @@ class Consensus(LocalReplica):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self.supervisor.run, "state check", self._group.state_check.run)
                 nursery.start_soon(self.supervisor.run, "quotas", self.quotas.run)
-                keep_alive = partial(self._keepalives.run, partial(self._send_keepalives, raft))
-                nursery.start_soon(self.supervisor.run, "keepalive", keep_alive)
+                nursery.start_soon(self.supervisor.run, "keepalive", partial(self._output.keep_alive, raft))
                 nursery.start_soon(self.supervisor.run, "timer", self._alarm.run)
                 while not self.crash_loop.is_blocking() and self._founding is None:
                     await self._wait_for_input()
@@ -414,14 +407,6 @@ class Consensus(LocalReplica):
             log.warning("the cluster was recovered on node %s: this host follows", later.founder[:8])
         self.fence.move(later, trio.current_time())
 
-    def _send_keepalives(self, raft: Raft) -> None:
-        for each in raft.keepalives():
-            self._transmit(each.to, each.message)
-
-    def _transmit(self, to: NodeId, message: RaftMessage) -> None:
-        if (payload := self.fence.write(message)) is not None:
-            self._transport.send(to, payload)
-
     def _suspend(self, raft: Raft, error: StoreFailedError) -> None:
         """Stop taking part in the group.
 
@@ -430,7 +415,7 @@ class Consensus(LocalReplica):
         log.error("%s; this node does not vote and takes no changes until then", error)
         now = trio.current_time()
         for to, message in transfer_on_failure(raft, now):
-            self._transmit(to, message)
+            self._output.transmit(to, message)
         self._disk.note_failed(str(error), now)
         self._enter_read_only(raft, str(error))
 
@@ -499,36 +484,11 @@ class Consensus(LocalReplica):
                 await self.wait_state()
             if not self.has_state:
                 raise Unavailable("this host takes no changes before it has the cluster's state; try again shortly")
-        if why := self._why_paused(command):
-            raise Unavailable(why, retry_after=PAUSE_RETRY)
+        self._gate.check_not_paused(command)
         done = await self._proposals.submit(command, timeout=timeout)
         if isinstance(command, RemoveHost) and (host := self.state.hosts.get(command.id)) is not None:
             await self._group.wait_without_vote(host.node)
         return done
-
-    def _validate(self, commands: Mapping[str, AnyCommand], at: int) -> Verdicts:
-        """Return for each command what may be proposed, or why it is refused."""
-        leads = self.leads_currently
-        refused: dict[str, Refused | None] = {}
-        for each, command in commands.items():
-            if why := self._why_paused(command):
-                # An earlier leader may have ended the pause and ordered the same change: then a refusal would be wrong.
-                refused[each] = Refused("Service Unavailable", why) if leads else None
-            elif isinstance(command, AdmitHost) and self._machine.resealed > self.raft.snapshot_index:
-                refused[each] = None  # Until then a worker would get the snapshot from before the texts were sealed.
-        if leads and self._snapshots.is_log_full:
-            refused |= self._snapshots.refusals(commands)
-        if not refused:
-            return self._machine.validate(commands, at, leads=leads)
-        known = {each: command for each, command in commands.items() if each not in refused}
-        return {**self._machine.validate(known, at, leads=leads), **refused}
-
-    def _why_paused(self, command: AnyCommand) -> str | None:
-        """Return why an upgrade holds a command back, or None."""
-        state = self._machine.state
-        if state is None or not are_changes_paused(state) or may_propose(state, command):
-            return None
-        return explain_pause(state, self.members)
 
     def _wake_up(self) -> None:
         self._wake.set()
@@ -543,7 +503,7 @@ class Consensus(LocalReplica):
         if self._inbox or self._proposals.offered or self._calls or raft is None:
             await trio.lowlevel.checkpoint()
         else:
-            self._alarm.set(min(self._pauses.time_of(raft.wake_at), self._notifier.due))
+            self._alarm.set(min(self._pauses.time_of(raft.wake_at), self._output.notifier.due))
             self._idle_core = raft if raft.is_replicating and raft.commit_index == raft.last_index else None
             try:
                 await self._wake.wait()
@@ -576,10 +536,10 @@ class Consensus(LocalReplica):
         calls, self._calls = self._calls, []
         for call in calls:
             call(raft, now)
-            self._notifier.release()  # A read may wait for the answers.
+            self._output.notifier.release()  # A read may wait for the answers.
         if self._proposals.offered:
             for asker in self._proposals.propose(raft, self._machine.next_at(self.time_ms()), now):
-                self._notifier.await_on(asker, raft.last_index)
+                self._output.notifier.await_on(asker, raft.last_index)
         self._steps_without_timer += 1
         if not self._inbox or self._steps_without_timer >= MAX_STEPS_WITHOUT_TIMER:
             self._steps_without_timer = 0
@@ -610,60 +570,11 @@ class Consensus(LocalReplica):
             raft.handle_timer(now)
 
     async def _execute_output(self, raft: Raft, output: Output, nursery: trio.Nursery) -> None:
-        early, late = split_sends(output, is_leader=raft.is_leader)
-        if early:
-            self._send(early)
-            failpoint("consensus.sent-early")
-        if output.install is None:
-            await self._save(output, late, raft.commit_index)
-        else:
-            async with self._snapshots.lock:
-                stored = await self._snapshots.read(output.install)
-                view = await self._machine.open_in_thread(stored.state)
-                await self._save(output, late, raft.commit_index)
-                failpoint("consensus.mid-install")
-                self._install(output.install.meta.index, stored, view, replaces=output.install.replaces)
-        await (self._machine.apply if self._machine.old is None else self._apply_old)(output.apply)
+        await self._output.execute(raft, output)
         if output.load_snapshot:
             self._snapshots.begin_loading(nursery, self.supervisor)
         self._note_events(raft, output)
         self._snapshots.begin_if_due(nursery, self.supervisor)
-
-    async def _apply_old(self, entries: Sequence[Entry]) -> None:
-        """Apply entries of an earlier format, which takes as long as a snapshot does, and so needs keepalives."""
-        self._keepalives.begin_write()
-        try:
-            await self._machine.apply(entries)
-        finally:
-            self._keepalives.end_write()
-
-    async def _save(self, output: Output, late: Sequence[Envelope], commit: Index) -> None:
-        """Write the output to the disk if it has anything to save; then send the messages that had to wait."""
-        if needs_write(output) or commit >= self._commit_on_disk + self._snapshots.every:
-            await self._write(output, commit)
-            failpoint("consensus.before-send")
-        self._send(late)
-        if output.send:
-            failpoint("consensus.after-send")
-
-    def _send(self, envelopes: Sequence[Envelope]) -> None:
-        now = trio.current_time()
-        for envelope in (*self._notifier.pass_or_hold(envelopes, now), *self._notifier.take_due(now)):
-            self._transmit(envelope.to, with_time(envelope.message, self._now_ms()))
-
-    async def _write(self, output: Output, commit: Index) -> None:
-        """Write an output to the disk, and meanwhile apply committed entries that were there before.
-
-        A single entry is applied after the write: it would only delay the disk's thread and the replies.
-        """
-        ready, write = durable_before(output), partial(self._storage.write, output, commit)
-        if output.hard is None:  # Until a term or a vote is saved, nothing may be sent.
-            self._keepalives.begin_write()
-        try:
-            await (write_concurrently(write, partial(self._machine.apply, ready)) if len(ready) > 1 else write())
-        finally:
-            self._keepalives.end_write()
-        self._commit_on_disk = commit
 
     def _note_events(self, raft: Raft, output: Output) -> None:
         self._group.note_output(output)
@@ -677,44 +588,3 @@ class Consensus(LocalReplica):
         if output.events:
             notify(self._group_listeners)
         self._caught_up.note_applied(raft, self._machine.index)
-
-    async def _restore(self, saved: SavedState, commit: Index) -> None:
-        """Rebuild the state from the snapshot and the entries that are known to be committed."""
-        if saved.snapshot is not None:
-            self._snapshots.index = saved.snapshot.index
-            # After a failure of the disk the state is still in memory, and usually newer than the snapshot.
-            if saved.snapshot.index > self._machine.index and (restored := await self._snapshots.restore()) is not None:
-                self._install(*restored, await self._machine.open_in_thread(restored[1].state))
-        await self._machine.apply([entry for entry in saved.entries if entry.index <= commit])
-        self._commit_on_disk = commit
-
-    def _install(self, index: Index, stored: StoredState, view: OpenView, *, replaces: bool = False) -> None:
-        """Install a snapshot's state.  An older one is installed only if it `replaces` a diverged state.
-
-        After a start the core does not know how much has been applied.
-        """
-        self._snapshots.note_installed(index)
-        if replaces or index >= self._machine.index:
-            self._machine.install(index, *stored, view)
-
-
-def output_replacing_all(snapshot: Snapshot) -> Output:
-    """Return an Output that, when written to storage, replaces all saved Raft data with `snapshot`."""
-    return Output(HardState(snapshot.meta.term), snapshot, Index(1), None, (), (), (), False, (), 0.0)
-
-
-async def write_concurrently(write: Callable[[], Awaitable[None]], work: Callable[[], Awaitable[None]]) -> None:
-    """Run `write` and `work` concurrently to completion; then raise the StoreFailedError of `write`, if any."""
-    failures: list[StoreFailedError] = []
-
-    async def guarded() -> None:
-        try:
-            await write()
-        except StoreFailedError as error:
-            failures.append(error)
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(guarded)
-        await work()
-    if failures:
-        raise failures[0]

@@ -273,7 +273,7 @@ class Proposals:
         for each in offered:
             judged = verdicts.get(each.proposal)
             if judged is None:
-                each.refusal = ProtocolError("the leader is new, and does not know yet what all hosts know")
+                each.refusal = ProtocolError("the leader is new, or must first save a snapshot; see `node problems`")
                 continue
             each.command = sealed[each.proposal] if isinstance(judged, Refused) else judged
             if isinstance(judged, Refused) and self.result_of(each.proposal) is None:

@@ -15,7 +15,8 @@ import trio
 from node.auth.ring import ring_of
 from node.commands import AdmitHost, SealCaKey, SealedRing
 from node.config import VERSION
-from node.consensus.driver import Consensus, Transport
+from node.consensus.driver import Consensus
+from node.consensus.ports import Transport
 from node.membership.preflight import ORCHESTRATION, PairReport, ProbeTarget, no_firewall, probe_pair, target_of
 from node.membership.probes import ProbeService
 from node.model import AuditEntry, HostFacts, JoinToken, NextCa, RefusedError, State, host_of_node

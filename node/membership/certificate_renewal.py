@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.consensus.driver import Consensus, Transport
+from node.consensus.driver import Consensus
+from node.consensus.ports import Transport
 from node.membership.admission import RENEW, Admission, RenewalRequest
 from node.membership.local_identity import LocalIdentity
 from node.membership.preflight import DAY_SECONDS, check_certificate

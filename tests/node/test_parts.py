@@ -848,7 +848,7 @@ async def others_hear_from_a_leader_with_a_slow_disk(folder: Path) -> None:
     other.consensus = consensus = make_consensus(disk, other)
     async with running(consensus), trio.open_nursery() as nursery:
         await until(lambda: consensus.leads_currently)
-        consensus._transport = fault.within(other, "send")
+        consensus._context.transport = fault.within(other, "send")
         async with supervised("keepalive", idle, consensus.supervisor):
             disk.slowness = 60.0
             nursery.start_soon(consensus.submit, STACK)

@@ -389,7 +389,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "vote sent before it is on disk",
-        "node.consensus.driver",
+        "node.consensus.output",
         "early, late = split_sends(output, is_leader=raft.is_leader)",
         "early, late = (output.send, ()) if output.hard else split_sends(output, is_leader=raft.is_leader)",
         CLUSTER,
@@ -453,7 +453,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "acknowledged before it is on disk",
-        "node.consensus.driver",
+        "node.consensus.output",
         "early, late = split_sends(output, is_leader=raft.is_leader)",
         "early, late = (output.send, ()) if output.append else split_sends(output, is_leader=raft.is_leader)",
         CLUSTER,
@@ -1150,7 +1150,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "changes go on before the barrier",
-        "node.consensus.driver",
+        "node.consensus.gate",
         "if state is None or not are_changes_paused(state) or may_propose(state, command):",
         "if True:",
         RELEASES,

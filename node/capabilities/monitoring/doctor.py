@@ -16,7 +16,8 @@ import trio
 
 from node.capabilities.monitoring import container_path
 from node.capabilities.monitoring.container_path import ContainerPathChecker
-from node.consensus.driver import Consensus, Transport
+from node.consensus.driver import Consensus
+from node.consensus.ports import Transport
 from node.membership.host_support import check_capabilities
 from node.membership.preflight import (
     MIN_PATH_MTU,

@@ -144,7 +144,7 @@ async def test_new_leader_refuses_nothing_for_a_pause_that_the_last_one_may_have
     async with running(make_consensus(disk := founded_disk())) as consensus:
         consensus._machine.install(disk.commit, msgspec.structs.replace(grown(1), feature_level=FEATURE_LEVEL - 1))
         assert not consensus.leads_currently
-        assert consensus._validate({"change": stack("shop")}, 1) == {"change": None}
+        assert consensus._gate.validate({"change": stack("shop")}, 1) == {"change": None}
 
 
 async def test_largest_command_that_is_let_in_fits_a_log_entry(autojump_clock: MockClock) -> None:

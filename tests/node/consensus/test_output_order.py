@@ -7,7 +7,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.consensus.driver import write_concurrently
+from node.consensus.output import write_concurrently
 from node.consensus.output_order import (
     APPLY_BYTES_PER_STEP,
     APPLY_PER_STEP,

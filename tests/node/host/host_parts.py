@@ -110,7 +110,7 @@ class HostParts:
         self.renewal = CertificateRenewal(
             self.local_identity,
             self.consensus,
-            self.consensus._transport,
+            self.consensus._context.transport,
             cast("Admission", None),
             self.credentials,
             now=lambda: self.now,

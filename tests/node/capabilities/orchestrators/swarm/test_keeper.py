@@ -301,7 +301,7 @@ async def test_without_a_manager_only_a_person_gets_a_new_swarm(tmp_path: Path) 
 async def test_api_recovers_only_as_planned(tmp_path: Path, autojump_clock: MockClock) -> None:
     world = await formed(tmp_path, 2)
     (lost,), client = world.managers, Client(world.replica, is_local=True)
-    client.api._node = replace(client.api._node, orchestrator=world)
+    client.api.callers.node = replace(client.api.callers.node, orchestrator=world)
     plan_url, url = (f"/v1/projects/1a5?action={name}" for name in ("planswarmrecovery", "recoverswarm"))
     assert (await client.post(plan_url)).status == 409
     world.power(lost, False)
