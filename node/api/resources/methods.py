@@ -1,6 +1,6 @@
 """Generic GET, POST, PUT and DELETE for API resources, driven by each type's `Definition`.
 
-The `read_` functions return the response. The `plan_` functions validate a write, and return what node.api.v1 then
+The `read_` functions return the response. The `plan_` functions validate a write, and return what node.api.dispatch
 submits or runs.
 
 A *row* is the stored record behind a resource, and a *command* is a change that goes through Raft. In all functions,

@@ -27,7 +27,7 @@ class Lobby:
         self.site, self._place, self.replica = site, place, FakeReplica()
         self.replica.apply(msgspec.structs.replace(admit(1), seal_key=public_of(PRIVATE)))
         self.root = Client(self.replica, is_local=True)
-        calls = self.root.api._node.access.providers
+        calls = self.root.api.callers.node.access.providers
         calls.make, calls.timeout = make_provider, inf
 
     async def draft(self) -> str:

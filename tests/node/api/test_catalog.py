@@ -53,7 +53,7 @@ def library() -> Library:
 
 def client_of(library: Library, replica: FakeReplica | None = None, **more: Any) -> Client:
     client = Client(replica or FakeReplica(), **more)
-    client.api._node = msgspec.structs.replace(client.api._node, catalogs=library)
+    client.api.callers.node = msgspec.structs.replace(client.api.callers.node, catalogs=library)
     return client
 
 

@@ -48,11 +48,11 @@ class Office:
         self.directory.add("ada")
         self.directory.add("bob", OPS)
         self.root, self.stranger = self.client(is_local=True), self.client()
-        self.access = self.stranger.api._node.access
+        self.access = self.stranger.api.callers.node.access
 
     def client(self, **credentials: Any) -> Client:
         client = Client(self.replica, **credentials)
-        client.api._node.access.providers.make = self.directory.make
+        client.api.callers.node.access.providers.make = self.directory.make
         return client
 
     async def draft(self, **more: Any) -> Answer:

@@ -186,7 +186,7 @@ async def test_approval_gives_one_session_to_whoever_has_the_secret() -> None:
 async def test_a_login_under_way_does_not_outlive_a_change_of_the_password() -> None:
     alice = await Alice().arrive()
     first, row = alice.replica.state.passwords.values()
-    access = alice.root.api._node.access
+    access = alice.root.api.callers.node.access
 
     async def change() -> None:
         while not len(access._throttle):

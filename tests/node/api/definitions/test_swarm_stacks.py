@@ -36,7 +36,7 @@ async def swarm_client(manager: object, *, is_ready: bool = True) -> Client:
     status = OrchestratorStatus(phase="ready", is_control=True, serves_api=is_ready)
     hosts = {key: msgspec.structs.replace(each, orchestrator=status) for key, each in replica.state.hosts.items()}
     replica.restore(msgspec.structs.replace(replica.state, hosts=hosts))
-    client.api._node = msgspec.structs.replace(client.api._node, orchestrator=manager)
+    client.api.callers.node = msgspec.structs.replace(client.api.callers.node, orchestrator=manager)
     return client
 
 

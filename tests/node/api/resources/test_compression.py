@@ -85,7 +85,7 @@ def test_accept_encoding_is_read_with_its_weights(header: str, accepted: bool) -
 @pytest.mark.tier(4)
 async def test_other_tasks_run_while_the_largest_answers_are_compressed(client: Client) -> None:
     request = Request("GET", INSIDE, headers=(("accept-encoding", "gzip"),), is_local=True)
-    call = replace(client.api._scoped(request, client.api._caller(request, {}), "1a5", {}))
+    call = replace(client.api.callers.scoped(request, client.api.callers.caller(request, {}), "1a5", {}))
     answer = Response(200, bytes(range(256)) * 100_000, (("Content-Type", JSON),))
     compressor, clock, packed = Compressor(), StepClock(), list[Response]()
 

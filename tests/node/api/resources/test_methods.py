@@ -301,7 +301,7 @@ async def test_answer_to_a_creation_is_found_without_listing_what_there_is() -> 
     client = Client(FakeReplica(open_access=True))
     made = await client.make("/v1/environments", {"name": "web"})
     assert made["id"] == "1e1"
-    assert "ordered" not in vars(client.api._index._tables["stacks"])
+    assert "ordered" not in vars(client.api.callers._index._tables["stacks"])
 
 
 async def test_health_follows_from_what_runs_where_there_is_no_health_check() -> None:
