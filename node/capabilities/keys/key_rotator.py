@@ -128,12 +128,14 @@ class KeyRotator:
             return
         step, now = (rotation.number, rotation.step, bool(rotation.due), self.consensus.raft.term), trio.current_time()
         self._seen = self._seen if self._seen[0] == step else (step, now)
-        move = plan_key_rotation(state, now - self._seen[1]) if self.consensus.leads_currently else "wait"
-        if move == "go on":
+        if not self.consensus.leads_currently:
+            return
+        move = plan_key_rotation(state, now - self._seen[1], has_keys=self.keys.text_cipher(state) is not None)
+        if move == "hand over":
+            await self.consensus.step_down()
+        elif move == "go on":
             await self.consensus.submit(EndKeyStep(number=rotation.number, step=rotation.step))
         elif move == "begin" and (host := host_of_node(state, me)) is not None and not host.is_worker:
-            if self.keys.text_cipher(state) is None:  # Another manager may still have the keys of all variables.
-                await self.consensus.step_down()
             await self.consensus.submit(await in_slices(self._generate_keys(state, rotation)))
             log.info("rotation %d of the shared keys has begun (%s)", rotation.number + 1, rotation.due)
 

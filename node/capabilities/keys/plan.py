@@ -29,14 +29,20 @@ def awaited_hosts(state: State) -> list[Host]:
     return [host for host in state.hosts.values() if host.removed is None and host.up and host.node in missing]
 
 
-def plan_key_rotation(state: State, waited: float) -> Literal["begin", "go on", "wait"]:
+def plan_key_rotation(
+    state: State, waited: float, *, has_keys: bool = True
+) -> Literal["begin", "go on", "hand over", "wait"]:
     """Return the leader's next action: `begin` a requested rotation, `go on` to the next step, or `wait`.
 
-    `waited` is the number of seconds since this leader first saw the current step or request.
+    `waited` is the number of seconds since this leader first saw the current step or request. A leader without
+    `has_keys` would make a ring that opens no variable, so it must `hand over` as long as there is another manager.
     """
     rotation = state.cluster.key_rotation
     if rotation is None:
         return "wait"
     if rotation.step != "done":
         return "wait" if awaited_hosts(state) and waited < STEP_TIMEOUT else "go on"
-    return "begin" if rotation.due and (rotation.due != "removal" or waited >= REMOVAL_DELAY) else "wait"
+    if not rotation.due or (rotation.due == "removal" and waited < REMOVAL_DELAY):
+        return "wait"
+    managers = sum(host.removed is None and not host.is_worker for host in state.hosts.values())
+    return "begin" if has_keys or managers == 1 else "hand over"

@@ -53,6 +53,11 @@ def is_refused(state: State, command: c.SingleCommand) -> bool:
     return isinstance(apply(state, command, at=state.last_at).result, Refused)
 
 
+@pytest.mark.parametrize(("managers", "move"), [(1, "begin"), (2, "hand over")])
+def test_leader_that_cannot_open_the_ring_replaces_it_only_if_no_other_manager_can(managers, move):
+    assert plan_key_rotation(done(grown(managers), ASK), 0, has_keys=False) == move
+
+
 def test_each_step_waits_for_the_hosts_that_are_up_but_not_for_ever() -> None:
     assert plan_key_rotation(grown(3), STEP_TIMEOUT) == "wait"
     state = done(grown(3), ASK)
