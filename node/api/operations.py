@@ -86,6 +86,8 @@ class NodeOperations:
     is_fenced: Callable[[], bool] = lambda: False
     """Returns whether this host has stopped its containers because the cluster has replaced it."""
     is_worker: Callable[[], bool] = lambda: False
+    refresh_contents: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+    """Tells the cluster which of this host's volumes have been written to by now."""
     wants_to_leave: bool = False
     """Whether this host's removal is intended, and so is no error to log."""
     has_left: bool = False
@@ -174,6 +176,8 @@ class NodeOperations:
         removal = None
         if host is not None:
             lose_data |= self.is_fenced()
+            if not lose_data:
+                await self.refresh_contents()
             removal = host_removal(consensus.state, host, lose_data=lose_data, who=f"root on {host.name}")
         if host is not None and removal is not None and others:
             try:

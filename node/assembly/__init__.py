@@ -260,6 +260,7 @@ class Node:
             now_ms=self._base.adapters.now_ms,
             stop=self.stop,
             is_worker=self._base.is_worker,
+            refresh_contents=host.contents.refresh,
         )
 
     def _make_context(self) -> NodeContext:

@@ -30,6 +30,8 @@ PATIENCE = 0.1
 """Seconds after which a look goes on in the background, so that a slow or hanging volume delays no other."""
 OPAQUE_INTERVAL = 60.0
 """Seconds between two looks at a volume whose files the host cannot see, such as that of a plugin."""
+REFRESH_TIMEOUT = 10.0
+"""Seconds that `refresh` waits for a slow or hanging volume."""
 MAX_REPORTED = 128
 """Most volumes in one report."""
 
@@ -99,6 +101,14 @@ class ContentWatch:
                 await trio.sleep(max(POLL_INTERVAL, REST_FACTOR * took))
                 if not rows:
                     await self._wakeup.wait(at_most=inf)
+
+    async def refresh(self) -> None:
+        """Look at all volumes now and report, so that the state knows of writes since the last round."""
+        with trio.move_on_after(REFRESH_TIMEOUT):
+            async with trio.open_nursery() as nursery:
+                for row in watched_volumes(self.replica.state, self.me):
+                    nursery.start_soon(self._look, row, trio.Event())
+        await self._report()
 
     async def _look(self, row: Volume, is_done: trio.Event) -> None:
         began, rest = trio.current_time(), 0.0

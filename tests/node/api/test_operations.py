@@ -5,6 +5,7 @@ from typing import Any, cast
 
 import pytest
 import trio
+from msgspec.structs import replace
 from trio.testing import MockClock
 
 from node.api.operations import NodeOperations, keeps_majority
@@ -97,6 +98,19 @@ async def test_host_that_leaves_tells_its_parts_so_and_takes_it_back_when_it_sta
     with pytest.raises(ApiError if is_up else Unavailable):
         await operations.leave(force=False)
     assert operations.wants_to_leave == is_up
+
+
+async def test_host_looks_at_its_volumes_before_it_leaves():
+    cluster, written = _Cluster(is_up=True), settled(shop(hosts=1, scale=1, launch=launch(data_volumes=("db:/db",))))
+    cluster.state = replace(written, volumes={k: replace(row, content="none") for k, row in written.volumes.items()})
+
+    async def refresh():
+        cluster.state = written
+
+    operations = on_stuck_host(cluster)
+    operations.refresh_contents = refresh
+    with pytest.raises(RefusedError, match="only h1 has db"):
+        await operations.leave(force=True)
 
 
 async def test_host_with_data_does_not_leave_even_by_force() -> None:

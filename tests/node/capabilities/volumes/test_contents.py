@@ -102,6 +102,13 @@ async def test_only_news_are_reported_and_a_volume_with_data_is_left_alone(autoj
         await until(lambda: replica.state.volumes[1].content == "data", seconds=2)
 
 
+async def test_refresh_reports_a_write_before_the_next_round_beside_a_hanging_disk(autojump_clock):
+    replica = VolumeReplica(volume("/nfs"), volume("db", id=2, content="none"))
+    engine = SlowDisks(now_ms, volumes={"db": {"row"}}, delays={"/nfs": 1e6})
+    await ContentWatch(node_id(1), replica, engine).refresh()
+    assert [each.content for each in replica.state.volumes.values()] == ["unknown", "data"]
+
+
 async def test_lost_report_is_sent_again(autojump_clock: MockClock) -> None:
     replica = VolumeReplica(volume("db"))
     replica.leaderless_since = 1
