@@ -42,6 +42,8 @@ _STRING_OR_COMMENT = re.compile(
 )
 _BACKSLASH = re.compile(r'(\\(?:[btnfr"\\]|u[0-9A-Fa-f]{4}|U[0-9A-Fa-f]{8}|[ \t]*+\r?\n))|\\')
 """Matches a valid TOML escape sequence as group 1, or else a single backslash."""
+_GUARD = re.compile(r"(?i)traefik\.http\.middlewares\.[^.]+\.(?:(?:basic|digest|forward)auth|ip(?:allow|white)list)\.")
+"""The start of a label with which Traefik keeps visitors out."""
 _NETWORK = "dokploy-network"
 _DATABASE_PORTS = frozenset(map(str, (1433, 2379, 3306, 5432, 5984, 6379, 7687, 8123, 9042, 9200, 11211, 26257, 27017)))
 _JOB_NAME = re.compile(r"(?:^|[-_])(?:init|setup|bootstrap|seed|migrat[a-z]*|create[a-z]*|configurator)(?:$|[-_])")
@@ -274,19 +276,26 @@ class _Conversion:
         if _NETWORK in service["networks"]:
             service["networks"].setdefault("default", service["networks"].pop(_NETWORK))
         if name in self._domains:
-            service["x-corral"] = {"domains": self._domains[name]}
-            for holder in (service, service.get("deploy") or {}):
-                labels = _pairs(holder.get("labels"))
-                if any(key.startswith("traefik.") and ".middlewares" in key for key in labels):
-                    self._warn(f"{name} is published without its middlewares for Traefik: see whether it needs a login")
-                if labels:
-                    holder["labels"] = {key: each for key, each in labels.items() if not key.startswith("traefik.")}
+            self._publish(name, service)
         elif _JOB_NAME.search(name) and not service.keys() & {"restart", "deploy", "healthcheck"}:
             # Corral restarts an exited container by default.
             service["restart"] = "on-failure"
         for key in ("environment", "ports", "volumes", "networks", "labels"):
             if not service.get(key):
                 service.pop(key, None)
+
+    def _publish(self, name: str, service: Json) -> None:
+        """Put the template's domains in the place of Traefik's labels, unless those keep visitors out."""
+        is_guarded = False
+        for holder in (service, service.get("deploy") or {}):
+            if labels := _pairs(holder.get("labels")):
+                is_guarded |= any(map(_GUARD.match, labels))
+                holder["labels"] = {key: each for key, each in labels.items() if not key.startswith("traefik.")}
+        if is_guarded:
+            del self._domains[name]
+            self._warn(f"{name} is not published, since Traefik guards it: use `node domain add` with a login")
+        else:
+            service["x-corral"] = {"domains": self._domains[name]}
 
     def _environment(self, service: Json) -> Json:
         """Return the variables of a service, with those of its `env_file`."""

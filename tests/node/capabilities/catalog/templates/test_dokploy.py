@@ -142,7 +142,7 @@ def test_domains_are_questions_and_take_the_place_of_traefik() -> None:
         networks=["dokploy-network"],
         labels=[
             "traefik.http.routers.a.rule=Host(`old.example.com`)",
-            "traefik.http.routers.a.middlewares=login",
+            "traefik.http.routers.a.middlewares=redirect-to-https@file",
             "a=b",
         ],
         environment={"URL": "http://${HOST}:80/a", "DIRECT": "http://${HOST}:81", "CONF": "listen http://${HOST}"},
@@ -161,7 +161,14 @@ def test_domains_are_questions_and_take_the_place_of_traefik() -> None:
         "listen http://shop.test",
     ]
     assert launch.labels.keys() == {"a", HASH}
-    assert "whether it needs a login" in version.warnings[0]
+
+
+@pytest.mark.parametrize("guard", ["basicAuth.users=ann:x", "ipallowlist.sourcerange=192.0.2.1"])
+def test_service_that_traefik_guards_gets_no_open_domain(guard):
+    labels = ["traefik.http.routers.a.middlewares=m", f"traefik.http.middlewares.m.{guard}"]
+    version = convert(DOMAIN + 'host = "fixed.example.com"', labels=labels)
+    assert planned(version).services["web"].config.domains == ()
+    assert "web is not published" in version.warnings[0]
 
 
 @pytest.mark.parametrize(
