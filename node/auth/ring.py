@@ -76,7 +76,7 @@ class Ring:
     fading: tuple[tuple[bytes, int], ...] = ()
     """Retired signing keys, newest first, each with its expiry time in milliseconds since the epoch."""
     issuing: bytes = b""
-    """The key for the API keys of containers and deployments since a demotion; before any, that is `first`."""
+    """The key for the API keys of containers and deployments since sessions last ended; before, that is `first`."""
     sealing: tuple[bytes, ...] = ()
     """The keys for private texts that demotions have added after `first`."""
     workers_of: int | None = None
@@ -109,12 +109,12 @@ class Ring:
     def rotate(self, rng: Random, now_ms: int, *, ends_sessions: bool, after_demotion: bool = False) -> Ring:
         """Return the ring with a new gossip key; `rng` must be a SystemRandom.
 
-        With `ends_sessions`, all earlier signing keys are dropped, which logs everybody out. With `after_demotion`,
-        containers and deployments get new API keys, and private texts a new key.
+        With `ends_sessions`, all earlier signing keys are dropped, which logs everybody out, and containers and
+        deployments get new API keys. With `after_demotion`, private texts get a new key.
         """
         latest = (derive_key(self.newest, SIGNING), now_ms + SESSION_MS + MAX_AHEAD_MS)
         fading = () if ends_sessions else (latest, *(each for each in self.fading if now_ms < each[1]))
-        issuing = rng.randbytes(KEY_BYTES) if after_demotion else self.issuing
+        issuing = rng.randbytes(KEY_BYTES) if ends_sessions else self.issuing
         sealing = (*self.sealing, rng.randbytes(KEY_BYTES)) if after_demotion else self.sealing
         return Ring(rng.randbytes(KEY_BYTES), self.newest, self.first, fading[:MAX_RETIRED_KEYS], issuing, sealing)
 

@@ -97,7 +97,7 @@ class SharedKeys:
         return (opened.newest, *(key for key, expires_at in opened.fading if now < expires_at))
 
     def lasting(self) -> bytes:
-        """Return the key from which the API keys of containers are derived. Only a demotion changes it."""
+        """Return the key from which the API keys of containers are derived. It ends with all sessions."""
         return self._open().lasting
 
     def first(self) -> bytes:

@@ -23,6 +23,11 @@ _SESSIONS = {
     "gossip": "Sessions go on: the key that signed them is accepted for 16 more hours.",
     "sessions": "All sessions end at once: everybody has to log in again.",
 }
+_API_KEYS = {
+    "gossip": "API keys, the keys of containers and secrets stay as they are.",
+    "sessions": "The API keys of running containers end: remove these containers, and their services make new ones. "
+    "Other API keys and secrets stay as they are.",
+}
 
 
 @command.command("gossip", examples=("node cluster rotate gossip", "node cluster rotate gossip --yes --json"))
@@ -42,7 +47,8 @@ def gossip(session: ApiSession, yes: bool, dry_run: bool) -> None:
 def sessions(session: ApiSession, yes: bool, dry_run: bool) -> None:
     """Replace the keys of gossip and sessions, and log everybody out.
 
-    Do this after you have removed a host that you do not trust.  API keys stay valid, also those of containers.
+    Do this after you have removed a host that you do not trust.  It could derive the API keys of containers, so
+    these end too.  Other API keys stay valid.
     """
     _rotate(session, "sessions", yes=yes, dry_run=dry_run)
 
@@ -54,7 +60,7 @@ def _rotate(session: ApiSession, cause: str, *, yes: bool, dry_run: bool) -> Non
     effects = [
         "This rotation is under way already." if is_begun else "All hosts get new keys for gossip and sessions.",
         _SESSIONS[cause],
-        "API keys, the keys of containers and secrets stay as they are.",
+        _API_KEYS[cause],
         *_describe_down_hosts(before),
     ]
     if not confirm_rotation(session, effects, yes=yes or is_begun, dry_run=dry_run):

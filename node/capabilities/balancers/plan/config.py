@@ -1,7 +1,7 @@
 """Renders the HAProxy configuration (2.6 and later) for a load balancer's layout and targets.
 
 User input enters a line only through `_escape`, and a map only if it matches `_PLAIN`. The exception is the custom
-sections, which require a privilege. Files are named by content hash, so a new configuration never changes what the old
+sections, which members write. Files are named by content hash, so a new configuration never changes what the old
 one reads. The rules for the options of domains come from `edge`. Pure.
 
 The *targets* are the containers that get traffic; the *layout* is everything else, such as ports and routes.

@@ -113,6 +113,11 @@ def test_only_a_rotation_of_sessions_ends_those_whose_signature_was_checked_earl
     assert account_of(new, state) == account
 
 
+@pytest.mark.parametrize("ends", [False, True])
+def test_removed_manager_cannot_derive_the_keys_of_containers_once_sessions_have_ended(ends):
+    assert (FIRST.rotate(Random(1), 0, ends_sessions=ends).lasting != FIRST.lasting) == ends
+
+
 def test_earlier_signing_keys_are_few_and_go_with_their_sessions() -> None:
     ring, rng = FIRST, Random(1)
     for _ in range(MAX_RETIRED_KEYS + 1):
