@@ -190,6 +190,7 @@ class _Scheduled(msgspec.Struct, frozen=True):
     volumes: tuple[TaskVolume, ...]
     last: VolumeTask | None
     last_good: VolumeTask | None
+    left_out: tuple[str, ...]
 
 
 def _settings_of(state: State, row: Container) -> dict[str, str]:
@@ -253,6 +254,8 @@ class _BackupSet(NamedTuple):
     volumes: tuple[TaskVolume, ...]
     written: set[str]
     """The names of those that the container can write to."""
+    left_out: tuple[str, ...]
+    """The names of its local volumes with options, such as a bind. Their files are not in Docker's folder."""
 
     @classmethod
     def of(cls, state: State, rank: int, row: Container, mounts: InheritedMounts) -> _BackupSet:
@@ -266,8 +269,14 @@ class _BackupSet(NamedTuple):
         if row.sidekick and not precedence.is_server and rank == INHERITED_RANK:
             providers = [each for each in providers if _settings_of(state, each).get("every") != "never"]
             providers = providers if len(providers) > 1 or has_local_data(row) else []
-        volumes = _effective_volumes(state, row, providers, written)
-        return cls(rank, row, precedence, _settings_of(state, row), volumes, written & {each.name for each in volumes})
+        found = _effective_volumes(state, row, providers, written)
+        special = {
+            name for each in (row, *providers) for name, own in each.launch.volume_options.items() if own.options
+        }
+        volumes = tuple(each for each in found if each.name not in special)
+        left_out = tuple(each.name for each in found if each.name in special)
+        written &= {each.name for each in volumes}
+        return cls(rank, row, precedence, _settings_of(state, row), volumes, written, left_out)
 
     def leaves_to(self, other: _BackupSet, name: str) -> bool:
         """Whether only `other` backs up a common volume: its rank is lower, and this reads or helps a database."""
@@ -303,7 +312,8 @@ def _backup_sets(state: State, host_id: int | None) -> Steps[list[_BackupSet]]:
         volumes = (one for one in each.volumes if not each.leaves_to(first.get(one.name, each), one.name))
         own = each._replace(volumes=tuple(volumes))
         earlier = {first[one.name].row.id: first[one.name] for one in own.volumes if one.name in first}
-        if (own.volumes or own.rank == 0) and not any(other.makes_needless(own) for other in earlier.values()):
+        has_work = own.volumes or own.left_out or own.rank == 0
+        if has_work and not any(other.makes_needless(own) for other in earlier.values()):
             found.append(own)
             first |= {one.name: own for one in own.volumes if one.name not in first}
         yield
@@ -341,7 +351,7 @@ def _scheduled(state: State, host_id: int | None = None) -> Steps[list[_Schedule
             schedule = f"its settings are ignored, as {first.row.title} has others for the same volumes: keep only one"
         own = sorted(tasks.get(key, ()), key=lambda each: -each.id)
         good = next((each for each in own if each.finished is not None and not each.has_failed), None)
-        found.append(_Scheduled(wanted.row, schedule, wanted.volumes, next(iter(own), None), good))
+        found.append(_Scheduled(wanted.row, schedule, wanted.volumes, next(iter(own), None), good, wanted.left_out))
     return found
 
 
@@ -516,6 +526,8 @@ def _problem_of(state: State, each: _Scheduled, now: int) -> str:
         return NO_REPOSITORY
     if each.last is not None and each.last.has_failed:
         return f"the last one has failed: {each.last.message[:400]}"
+    if each.left_out:
+        return f"the volume {each.left_out[0]} has options, and is left out: mount its folder by its path instead"
     since = _created(state, each.row) if each.last_good is None else each.last_good.created
     service = state.services.get(each.row.service_id or 0)
     is_new = now - max(repository.backup_changed_at, service.backup_changed_at if service else 0) <= LATE_MS

@@ -14,7 +14,7 @@ from node.capabilities.volumes.plan.backups import (
     volumes_of_other_schedules,
 )
 from node.commands import CreateVolumeTask, RemoveService
-from node.model import DEFAULT_ENVIRONMENT_ID, Sidekick, State
+from node.model import DEFAULT_ENVIRONMENT_ID, Sidekick, State, VolumeOptions
 from node.steps import finish
 from tests.fakes.states import done, launch, with_service
 from tests.node.plan.leader.services.test_lifecycle import NOW
@@ -169,3 +169,12 @@ def test_removed_writer_counts_only_for_a_backup_that_is_older() -> None:
     state = settled(done(state, RemoveService(id=max(state.services))))
     (backup,) = backups_of(state)
     assert (backup.mode, finish(safest_mode(state, backup, since=0))) == ("live", "paused")
+
+
+@pytest.mark.parametrize(("others", "backed_up"), [(("data",), ["data"]), ((), [])])
+def test_volume_that_binds_a_folder_is_reported_and_fails_no_backup_of_the_others(others, backed_up):
+    bind = VolumeOptions(options={"type": "none", "o": "bind", "device": "/srv/media"})
+    state = environment([writing("media", *others, volume_options={"media": bind})])
+    assert [names_in(each) for each in backups_of(state)] == backed_up
+    [(_, problem, _)] = filter(None, failing_backups(state, NOW))
+    assert "the volume media has options" in problem
