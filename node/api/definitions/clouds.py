@@ -42,8 +42,9 @@ from node.config import is_loopback
 from node.http.server.errors import ApiError
 from node.installation.archives import own_digest
 from node.membership.join_script.user_data import labels_text
-from node.model import CloudMachine, SealedSecret
+from node.model import CloudMachine, SealedSecret, host_of_node
 from node.model.secret_purposes import cloud_purpose
+from node.plan.api_names import api_names
 from node.state.tables.clouds import host_of_machine
 from protocol.join import JoinLabels
 
@@ -119,7 +120,15 @@ def _join_url(call: Call) -> str:
         raise ApiError("Conflict", f"no machine in a cloud can join through {url}: {advice}")
     if call.state.cluster.overlay_mode == "vxlan":
         raise ApiError("Conflict", "a vxlan overlay is not encrypted: add hosts of its own network, with --user-data")
-    return url
+    return _with_tls(call, url)
+
+
+def _with_tls(call: Call, url: str) -> str:
+    """Return `url` with https if it leads straight to this node, since the machine sends its token in a path."""
+    asked, host = urlsplit(url), host_of_node(call.state, call.consensus.node)
+    if host is None or call.node.has_own_certificate or asked.port != host.api_port:
+        return url
+    return asked._replace(scheme="https").geturl() if asked.hostname in api_names(call.state, host) else url
 
 
 def _labels(data: Input) -> dict[str, str]:

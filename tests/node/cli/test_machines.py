@@ -27,6 +27,7 @@ def test_keys_are_tried_hidden_and_used_again(typed: Typed, served: Served, monk
     assert made.out == "web-1 is creating\nweb-2 is creating\n", made
     assert "good-secret" not in typed("host", "ls", "--json").out + repr(served.replica.state.machines)
     assert "web-2" in typed("host", "ls").out
+    assert {row.join_url[:8] for row in served.replica.state.machines.values()} == {"https://"}
     monkeypatch.setenv("HCLOUD_TOKEN", "wrong")
     assert "unable to authenticate" in typed(*CREATE).err
     assert "unable to authenticate" in typed("host", "keys", "web-1").err
