@@ -19,10 +19,12 @@ abandon_option = click.option(
     "--abandon-data", multiple=True, metavar="NAME", help="Go on without the data in this volume or path; repeatable."
 )
 
+STANDBY_LOSS = "The standby copy and its snapshots are deleted."
+
 
 def yes_option[F: Callable[..., Any]](*more: str) -> Callable[[F], F]:
     """Add --yes, which skips the confirmation; `more` are aliases for it."""
-    help_ = "Do not ask. Without a terminal nothing is asked, and only full names and ids are accepted."
+    help_ = "Do not ask for confirmation."
     return click.option("--yes", "-y", *more, "yes", is_flag=True, help=help_)
 
 

@@ -545,7 +545,7 @@ def _read_placement(entry: ServiceEntry, settings: Mapping[str, Value]) -> None:
             kind = "host_label" if match[2] == "=" else "host_label_ne"
             _add_rule(entry, kind, f"{subject.split('.', 2)[2]}={match[3].strip()}")
         elif subject in ("node.role", "node.platform.os"):
-            each.warn(f"constraints on {subject} are ignored: all hosts are equal in that")
+            each.warn(f"constraints on {subject} are ignored: use a label of the hosts instead")
         else:
             raise each.expected("node.hostname == HOST, or node.labels.NAME == VALUE (`node host label` sets them)")
     if "max_replicas_per_node" in settings:

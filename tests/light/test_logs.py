@@ -107,7 +107,7 @@ def test_logs_outlive_a_deployment_but_not_their_stack(tmp_path: Path) -> None:
         assert logs("shop/web", "--grep", "START", "--since", "1h") == ["v1 starts"] * 2 + ["v2 starts"] * 2
         assert logs("shop/web", "--until", "1h") == []
         assert logs(old["id"]) == ["v1 serves", "v1 starts"]
-        assert run_node(*compose, "logs", "--url", first.url, "--grep", "v1 s").out.count("\n") == 4
+        assert run_node(*compose, "logs", "--url", first.url, "--grep", "v1 s", "-n", "all").out.count("\n") == 4
         assert "no host has kept its log" in run_node("logs", "--url", first.url, "1i999").err
 
         assert run_node("stack", "rm", "shop", "--yes", "--url", first.url).code == 0

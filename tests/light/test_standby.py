@@ -41,4 +41,5 @@ def test_a_stack_fails_over_with_and_without_its_host(light: LightCluster) -> No
     says(node("volume", "rescue", "h2", "--to", "h3", "--yes"), 0, "from its standby copy")
     eventually(lambda: set(places()) == {"h1", "h3"} or None, "a new standby has followed")
     assert places()[0] == holder
+    says(node("stack", "standby", "sho", "--off"), 1, "not the full name")
     assert "no standby any more" in node("stack", "standby", "shop", "--off").out

@@ -14,7 +14,7 @@ import msgspec
 
 from node.cli.commands.compose_containers import cp, down, exec_
 from node.cli.commands.containers import print_containers
-from node.cli.commands.logs import MAX_LINES, filter_options, print_logs, read_filters
+from node.cli.commands.logs import filter_options, parse_tail, print_logs, read_filters
 from node.cli.commands.runs import run_container, run_options
 from node.cli.compose.adopting import find_adoptable, take_over
 from node.cli.compose.applying import Planned, create_missing, plan
@@ -74,7 +74,7 @@ def _batch_options[F: Callable[..., Any]](batch_size: int | None, milliseconds: 
         type=click.IntRange(1, MAX_SCALE),
         metavar="N",
         default=batch_size,
-        help=f"Containers at a time; default: {batch_size or 'as in the files, or 1 (2 in files of version 1)'}.",
+        help=f"Containers at a time; default: {batch_size or 'as in the files'}.",
     )
     pause = click.option(
         "--interval",
@@ -186,7 +186,13 @@ def _warn_of_unapplied(deployment: Deployment, entries: Sequence[PlanEntry], *fl
 
 
 def _print_logs(
-    deployment: Deployment, names: Sequence[str], lines: int, *, follow: bool, timestamps: bool = False, **more: Any
+    deployment: Deployment,
+    names: Sequence[str],
+    lines: int | None,
+    *,
+    follow: bool,
+    timestamps: bool = False,
+    **more: Any,
 ) -> None:
     services = candidates_of(row for row in deployment.stack.rows(names) if has_containers(row))
     body = {"follow": follow, "lines": lines, **more}
@@ -529,9 +535,8 @@ def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
     "--lines",
     "--tail",
     "-n",
-    type=click.IntRange(0, MAX_LINES),
-    default=LOG_LINES,
-    metavar="N",
+    default=str(LOG_LINES),
+    metavar="N|all",
     help="Lines per container.",
 )
 @click.option("--timestamps", "-t", is_flag=True, help="Show the time of each line.")
@@ -539,15 +544,15 @@ def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
 @connection_options(env=False)
 @pass_session
 def logs(
-    session: ApiSession, /, services: tuple[str, ...], follow: bool, lines: int, timestamps: bool, **filters: Any
+    session: ApiSession, /, services: tuple[str, ...], follow: bool, lines: str, timestamps: bool, **filters: Any
 ) -> None:
     """Print the logs of services, from all hosts, with those of their removed containers."""
-    wanted = read_filters(follow=follow, **filters)
+    wanted, tail = read_filters(follow=follow, **filters), parse_tail(lines)
     deployment = _load_deployment(session, services)
     _print_logs(
         deployment,
         deployment.existing(choose_services(deployment.project, services)),
-        lines,
+        tail,
         follow=follow,
         timestamps=timestamps,
         **wanted,

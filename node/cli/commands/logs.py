@@ -91,7 +91,7 @@ def command(
     A service's log includes its removed containers, as far as their lines are among its last N. Their names are
     followed by their ids, by which you can also read each alone.
     """
-    body = {"follow": follow, "lines": _lines_of(tail), **read_filters(follow=follow, **filters)}
+    body = {"follow": follow, "lines": parse_tail(tail), **read_filters(follow=follow, **filters)}
     ids = {name for name in names if _CONTAINER_ID.match(name)}
     removed = sorted(ids - {each.id for each in candidates_of(session.list("container"))}) if ids else []
     named = find_named(session, [name for name in names if name not in removed])
@@ -233,7 +233,8 @@ def _print(session: ApiSession, frames: Iterator[Json], prefixes: _Prefixes, tim
     return has_lines
 
 
-def _lines_of(tail: str) -> int | None:
+def parse_tail(tail: str) -> int | None:
+    """Return the number of lines for `--tail`, or None for all."""
     if tail == "all":
         return None
     if not tail.isdecimal() or int(tail) > MAX_LINES:

@@ -13,7 +13,7 @@ from node.cli.commands.standbys import failover, standby
 from node.cli.commands.upgrades import STACK_COMMANDS
 from node.cli.commands.webhooks import redeploy, webhook
 from node.cli.completing import complete_names
-from node.cli.confirming import confirm, count, warn_of_anonymous_volumes, yes_option
+from node.cli.confirming import STANDBY_LOSS, confirm, count, warn_of_anonymous_volumes, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import check_name
 from node.cli.lazy import CliGroup
@@ -222,7 +222,8 @@ def rm(session: ApiSession, stacks: tuple[str, ...], yes: bool) -> None:
     """Remove stacks with their services and containers; volumes stay."""
     found = session.find_all("stack", stacks, include="services")
     warn_of_anonymous_volumes(session, (row for each in found for row in each.row.get("services") or ()))
-    confirm(session, "removes", "stack", found, stacks, yes=yes, note="Volumes stay.", detail=_contents_of)
+    note = f"Volumes stay. {STANDBY_LOSS}" if any(each.row.get("standbySeconds") for each in found) else "Volumes stay."
+    confirm(session, "removes", "stack", found, stacks, yes=yes, note=note, detail=_contents_of)
     for each in found:
         session.client.delete(session.path("stack", each.id))
     wait_for(session, [Goal("stack", each.names[0], each.id, is_removal=True) for each in found])

@@ -8,7 +8,7 @@ import click
 
 from node.cli.commands.volume_moves import follow_moves, host_names, plan_moves, run_moves, services_of, show_plan
 from node.cli.completing import complete_names
-from node.cli.confirming import yes_option
+from node.cli.confirming import STANDBY_LOSS, confirm, yes_option
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
@@ -80,11 +80,12 @@ def _wait_for_copy(session: ApiSession, row: Json) -> Json:
 @click.option("--every", metavar="DURATION", help="Time between two copies, from 5s to 24h.")
 @click.option("--host", help="The host for the copy, while it is up; `any` lets the cluster choose.")
 @click.option("--off", is_flag=True, help="End the standby, and delete its copy and snapshots.")
+@yes_option()
 @follow_options(math.inf)
 @output_options()
 @connection_options()
 @pass_session
-def standby(session: ApiSession, stack: str, every: str | None, host: str | None, off: bool) -> None:
+def standby(session: ApiSession, stack: str, every: str | None, host: str | None, off: bool, yes: bool) -> None:
     """Keep a copy of a stack's volumes on another host, or show how old that is.
 
     Both hosts need a pool: a folder on btrfs, which `node host label HOST corral.pool=FOLDER` names. Volumes that are
@@ -95,6 +96,7 @@ def standby(session: ApiSession, stack: str, every: str | None, host: str | None
     found = session.find("stack", stack)
     name, path = clean(found.names[0]), session.path("stack", found.id)
     if off:
+        confirm(session, "ends the standby of", "stack", [found], [stack], yes=yes, note=STANDBY_LOSS)
         session.printer.one(session.client.put(path, {"standbySeconds": 0}), f"{name} has no standby any more")
         return
     if every or host:
