@@ -67,6 +67,19 @@ def test_text_opens_for_managers_and_the_workers_of_its_environment(text):
     assert NEW.open(8, box) == OLD.open(7, box) == cipher_of(DEMOTED.of_workers(8)).open(7, box) == box
 
 
+def test_texts_that_format_6_has_stored_still_open():
+    ring = Ring(
+        bytes(32),
+        bytes(32),
+        bytes(32),
+        sealing=(bytes.fromhex("7bd5d47e446fcec2a3d811736110e5781bcccea696762e6116c6e9c92d99bf35"),),
+    )
+    short = "\x1e1\x1e21\x1e9eH>Tql{FfmzyL-k1NSsu_heu?ovSUgYtJgW7|!Ady+v=(R2\x1e${secret:db}"
+    long = "\x1e0\x1e5000\x1eMBg<FO=z-dcqI7@XU>K#Cgy8;v=#*YpKqM`VE2g>Pu;T}kpT*1WuYm|\x1e"
+    for cipher in map(cipher_of, (ring, ring.of_workers(5))):
+        assert (cipher.open(5, short), cipher.open(5, long)) == ("pässword ${secret:db}", "x" * 5000)
+
+
 def test_sealed_text_that_a_user_pastes_is_not_opened_for_them():
     box = OLD.seal(DEFAULT_ENVIRONMENT_ID, "canary")
     command = c.CreateStack(uuid="a", environment_id=DEFAULT_ENVIRONMENT_ID, name="a", variables={"A": box})
