@@ -185,7 +185,7 @@ def _project(
         each.value.key: units.primary[each].name for each in entries
     }
     names |= {service_name(key): primary for key, primary in names.items()}
-    found = units.services(read_networks(tree["networks"]), mounts.relative_mounts)
+    found = units.services(read_networks(tree["networks"]))
     check_services(found.values(), entries, reading)
     warnings = tuple(f"{place}: {message}" for message, place in reading.warnings.items())
     return Project(

@@ -103,12 +103,8 @@ class UnitResolver:
         for unit in self._units:
             self._share_own_volumes(unit)
 
-    def services(self, networks: Mapping[str, ServiceNetwork], relative: Collection[str]) -> dict[str, ComposeService]:
-        """Build and validate one service for each unit, and return them by name.
-
-        `networks` are the declared ones. `relative` has the project's own paths, whose writers are judged only once
-        their content is known.
-        """
+    def services(self, networks: Mapping[str, ServiceNetwork]) -> dict[str, ComposeService]:
+        """Build and validate one service for each unit, and return them by name. `networks` are the declared ones."""
         for unit in self._units:
             unit[0].service["networks"] = networks_of(unit, networks) if KINDS[unit[0].kind].has_containers else ()
         # Both change other entries, so they come before any launch config is made.

@@ -6,7 +6,7 @@ requests form two limited shares: that of authenticated callers is divided by pe
 address. Age is the order of arrival, regardless of timestamps.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 import msgspec
 
@@ -90,16 +90,3 @@ def _share_of(row: AuditRow) -> object:
         return "strangers" if row.auth_type is None else "refused"
     # Scripts may log in every minute, for months.
     return ("logins" if row.event in (LOGIN, LOGOUT) else row.environment_id), row.account_id
-
-
-def fair_share_limit(sizes: Sequence[int], room: int) -> int:
-    """Return the max-min fair number of rows per share, at least 1, given the shares' sizes and the total capacity.
-
-    Small shares keep everything; large ones are cut to equal size.
-    """
-    waiting = len(sizes)
-    for size in sorted(sizes):
-        if size * waiting > room:
-            return max(1, room // waiting)
-        room, waiting = room - size, waiting - 1
-    return max(1, *sizes)

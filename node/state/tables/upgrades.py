@@ -541,8 +541,7 @@ def continue_upgrade(txn: Txn, command: ContinueUpgrade) -> Done:
 class DataLosses:
     """The unconfirmed data losses of a command's upgrades. One refusal names all, so that users ask once."""
 
-    def __init__(self, txn: Txn) -> None:
-        self._txn = txn
+    def __init__(self) -> None:
         self._messages, self._names = list[str](), list[str]()
 
     @contextmanager
@@ -598,7 +597,7 @@ def own_service(txn: Txn, stack: Stack, service_id: int) -> Service:
 
 def change_services(txn: Txn, stack: Stack, changes: Sequence[ServiceCommand], *, confirms: bool = True) -> None:
     """Apply commands for a stack's services. With `confirms`, an upgrade confirms an earlier one that serves."""
-    losses = DataLosses(txn)
+    losses = DataLosses()
     for change in changes:
         row = own_service(txn, stack, change.id)
         with losses.collecting(), prefix_refusals(row.name):

@@ -134,7 +134,6 @@ def _writable_mounts(launch: LaunchConfig, *, with_system: bool = False) -> dict
 class DataDirectory(NamedTuple):
     """A database's data directory that is in a mounted volume or folder."""
 
-    in_container: str
     source: str
     """The volume or folder."""
     on_host: str
@@ -149,7 +148,7 @@ def mounted_data_directory(launch: LaunchConfig) -> DataDirectory | None:
         return None
     path = _configured_directory(kind, command, launch.environment)
     source, rest = locate_in_mounts(path, _writable_mounts(launch, with_system=True)) or ("", "")
-    return DataDirectory(path, source, source.rstrip("/") + rest or "/") if source else None
+    return DataDirectory(source, source.rstrip("/") + rest or "/") if source else None
 
 
 def untracked_data_directory(launch: LaunchConfig) -> DataDirectory | None:

@@ -7,7 +7,7 @@ import pytest
 from node.commands import RecordAudit
 from node.model import AuditEntry, Refused, State
 from node.state.apply import apply
-from node.state.tables.audit import MAX_REFUSED, MAX_ROWS, MAX_TEXT, MAX_UNAUTHENTICATED, fair_share_limit
+from node.state.tables.audit import MAX_REFUSED, MAX_ROWS, MAX_TEXT, MAX_UNAUTHENTICATED
 from tests.fakes.states import found, grown, node_id
 
 AT = 900 * 86_400_000
@@ -101,14 +101,6 @@ def test_entry_longer_than_any_node_makes_is_refused(field: str) -> None:
     applied = apply(found(), RecordAudit(node=node_id(1), entries=(entry,)), at=AT)
     assert isinstance(applied.result, Refused)
     assert applied.result.field == field
-
-
-@pytest.mark.parametrize(
-    ("sizes", "room", "level"),
-    [([3, 4], 10, 4), ([1, 9, 9], 10, 4), ([9, 9, 9], 9, 3), ([5, 5, 5], 2, 1), ([0, 0], 5, 1), ([2, 8], 10, 8)],
-)
-def test_level_leaves_the_small_alone_and_the_large_equal(sizes: list[int], room: int, level: int) -> None:
-    assert fair_share_limit(sizes, room) == level
 
 
 @pytest.mark.parametrize("code", [200, 403])
