@@ -4,7 +4,6 @@ Every member of an environment can read its images. So an image has the content 
 """
 
 import hashlib
-import io
 import json
 import os
 import subprocess
@@ -36,6 +35,8 @@ EXCLUDED_NAMES = frozenset({
 })  # fmt: skip
 """File and folder names that are not uploaded with their parent folder."""
 CHUNK_BYTES = 1 << 20
+KEPT_BYTES = 128 << 20
+"""Content up to this size stays in memory, so that its files are opened only once."""
 
 
 def kind_of(path: str) -> PathKind:
@@ -70,18 +71,17 @@ class Packer:
         try:
             entries = list_entries(root, mount_points)
             marked = self._marked(root, entries) if is_deployed and root.is_dir() else entries
-            value, size = _value_of(read_content(root, marked))
-            if is_deployed and marked != entries and not is_deployed(value):
-                unmarked = _value_of(read_content(root, entries))
-                if is_deployed(unmarked[0]):
-                    marked, (value, size) = entries, unmarked
+            content = _Content.read(root, marked)
+            if is_deployed and marked != entries and not is_deployed(content.value):
+                unmarked = _Content.read(root, entries)
+                content = unmarked if is_deployed(unmarked.value) else content
             mode = _mode_of(root.stat().st_mode if root.exists() else 0o755)
-            if size <= MAX_VALUE_BYTES:
+            if content.size_bytes <= MAX_VALUE_BYTES:
                 plain = () if mount_points else _plain_entries(root, entries)
                 own = (each for each in entries if str(root / each.path) not in mount_points)
                 is_empty = root.is_dir() and all(each.kind == "folder" for each in own)
-                return PackedPath(value, mode, entries=plain, is_empty=is_empty)
-            return PackedPath(value, mode, self._image(_Layer(root, marked, value, size)))
+                return PackedPath(content.value, mode, entries=plain, is_empty=is_empty)
+            return PackedPath(content.value, mode, self._image(content))
         except (OSError, ValueError) as error:
             advice = (
                 "move it out of the project if the stack does not need it; `up --here` on a host mounts it in place"
@@ -100,10 +100,10 @@ class Packer:
     def _inventory(self) -> ImageInventory:
         return ImageInventory.ask(self.session)
 
-    def _image(self, layer: _Layer) -> str:
-        """Return the reference of the image with this layer, and upload it if no host has it."""
+    def _image(self, content: _Content) -> str:
+        """Return the reference of the image with this content, and upload it if no host has it."""
         name, digest, size = f"{self.stack}/files", hashlib.sha256(), 0
-        for chunk in layer:
+        for chunk in content.layer():
             digest.update(chunk)
             size += len(chunk)
         kinds = self._inventory.architectures.items()
@@ -117,9 +117,9 @@ class Packer:
 
         def write(out: IO[bytes]) -> None:
             out.write(tar_header(layer_path, size))
-            out.writelines(layer)
-            for path, content in ((f"{image_id}.json", config), ("manifest.json", manifest)):
-                out.write(tar_header(path, len(content)) + content + bytes(-len(content) % tarfile.BLOCKSIZE))
+            out.writelines(content.layer())
+            for path, data in ((f"{image_id}.json", config), ("manifest.json", manifest)):
+                out.write(tar_header(path, len(data)) + data + bytes(-len(data) % tarfile.BLOCKSIZE))
             out.write(bytes(2 * tarfile.BLOCKSIZE))
 
         same = (each for each in self._inventory.images if (each["name"], each["id"]) == (name, f"sha256:{image_id}"))
@@ -127,38 +127,46 @@ class Packer:
             return str(known["image"])
         if not self.uploads:
             return local_reference(name, image_id, platform["architecture"])
-        self.report.info(f"Uploading {layer.root}")
+        self.report.info(f"Uploading {content.root}")
         return add_image(self.session, host_id, "loadimage", {"name": name}, write)
 
 
 @dataclass(frozen=True, slots=True)
-class _Layer:
-    """The chunks of an image layer with encrypted content. Each iteration reads the files again."""
+class _Content:
+    """A file, or the archive of a folder with these entries."""
 
     root: Path
     entries: Sequence[TreeEntry]
-    key: bytes
+    value: bytes
+    """The value of its secret: the content itself, or its digest if that is too large."""
     size_bytes: int
+    kept: Sequence[bytes] | None
+    """Its chunks; None if it is larger than KEPT_BYTES."""
 
-    def __iter__(self) -> Iterator[bytes]:
-        encrypt, digest = content_cipher(self.key), hashlib.sha256()
-        yield tar_header(PAYLOAD_NAME, self.size_bytes)
-        for chunk in read_content(self.root, self.entries):
+    @classmethod
+    def read(cls, root: Path, entries: Sequence[TreeEntry]) -> _Content:
+        digest, chunks, size = hashlib.sha256(), list[bytes](), 0
+        for chunk in read_content(root, entries):
             digest.update(chunk)
-            yield encrypt(chunk)
-        if digest.digest() != self.key:
-            raise ValueError("it has changed while it was read")
+            if (size := size + len(chunk)) <= KEPT_BYTES:
+                chunks.append(chunk)
+        value = b"".join(chunks) if size <= MAX_VALUE_BYTES else digest.digest()
+        return cls(root, entries, value, size, chunks if size <= KEPT_BYTES else None)
+
+    def layer(self) -> Iterator[bytes]:
+        """Yield the chunks of an image layer with the content, encrypted with `value`."""
+        encrypt = content_cipher(self.value)
+        yield tar_header(PAYLOAD_NAME, self.size_bytes)
+        yield from map(encrypt, self.kept or self._read_again())
         yield bytes(-self.size_bytes % tarfile.BLOCKSIZE + 2 * tarfile.BLOCKSIZE)
 
-
-def _value_of(content: Iterator[bytes]) -> tuple[bytes, int]:
-    """Return the value of the secret for some content, which is its digest if it is too large, and its size."""
-    digest, head, size = hashlib.sha256(), io.BytesIO(), 0
-    for chunk in content:
-        digest.update(chunk)
-        if (size := size + len(chunk)) <= MAX_VALUE_BYTES:
-            head.write(chunk)
-    return head.getvalue() if size <= MAX_VALUE_BYTES else digest.digest(), size
+    def _read_again(self) -> Iterator[bytes]:
+        digest = hashlib.sha256()
+        for chunk in read_content(self.root, self.entries):
+            digest.update(chunk)
+            yield chunk
+        if digest.digest() != self.value:
+            raise ValueError("it has changed while it was read")
 
 
 def _tracked_files(folder: Path) -> set[str]:

@@ -147,13 +147,15 @@ def test_copies_of_a_removed_stack_go_with_the_next_up_of_any(compose: Compose, 
     assert secrets(served) == [1]
 
 
-def test_large_content_is_uploaded_only_by_up_and_kept_for_a_rollback(compose: Compose, typed: Typed) -> None:
+def test_large_content_is_uploaded_only_by_up_and_kept_for_a_rollback(compose, typed, monkeypatch):
     project("./a:/a:ro")
     put({"a/b": LARGE})
     lines(compose("up --plan"))
     assert typed("image", "ls", "--json").json == []
     lines(compose("up -d"))
     assert "Uploading" not in compose("up -d").err
+    monkeypatch.setattr("node.cli.compose.packing.KEPT_BYTES", MAX_VALUE_BYTES)
+    assert "Uploading" not in compose("up -d").err, "content that is read twice makes the same image"
     put({"a/b": "small"})
     lines(compose("up -d"))
     assert [each["usedBy"] for each in typed("image", "ls", "--json").json] == [["shop/web"]]
