@@ -135,11 +135,14 @@ def cluster(shared_cluster: LightCluster) -> LightCluster:
 
 
 def emptied(cluster: LightCluster) -> LightCluster:
-    """Return the cluster once its hosts run, without stacks and containers."""
+    """Return the cluster once its hosts run, without stacks, containers and volumes."""
     for node in cluster.nodes:
         if not node.is_running():
             cluster.start(node)
     eventually(lambda: not _tidy(cluster.nodes[0]), "the cluster is empty", step=0.1)
+    # A failed backup is a problem for as long as its volume exists.
+    for row in cluster.nodes[0].ask("GET", f"{PROJECT}/volumes?removed_null=true&limit=-1").body["data"]:
+        cluster.nodes[0].ask("DELETE", f"{PROJECT}/volumes/{row['id']}")
     applied = cluster.nodes[0].cluster()["appliedIndex"]
     eventually(lambda: cluster.nodes[1].cluster()["appliedIndex"] >= applied, "the other host knows that")
     return cluster
