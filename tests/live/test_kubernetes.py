@@ -239,7 +239,8 @@ def test_three_control_hosts_go_on_when_the_leading_one_loses_power(kube: Kube) 
 def test_a_host_that_leaves_keeps_nothing_but_the_data_of_users(kube: Kube) -> None:
     lab = kube.cluster.lab
     assert kube.sh("h2", OF_KUBERNETES)
-    kube.cluster.node("h2", "leave", "--force", "--yes", timeout=SLOW)
+    assert "hostPath of pod default/box" in lab.exec("h2", ["node", "leave", "--force", "--yes"], check=False).stderr
+    kube.cluster.node("h2", "leave", "--force", "--lose-data", "--yes", timeout=SLOW)
     eventually(lambda: not lab.daemons("h2"), "its daemon has ended")
     assert kube.sh("h2", OF_KUBERNETES) == ""
     assert traces(lab, "h2") | EMPTY_TABLES == kube.before | EMPTY_TABLES
