@@ -71,9 +71,9 @@ class Packer:
         try:
             entries = list_entries(root, mount_points)
             marked = self._marked(root, entries) if is_deployed and root.is_dir() else entries
-            content = _Content.read(root, marked)
+            content = _PathContent.read(root, marked)
             if is_deployed and marked != entries and not is_deployed(content.value):
-                unmarked = _Content.read(root, entries)
+                unmarked = _PathContent.read(root, entries)
                 content = unmarked if is_deployed(unmarked.value) else content
             mode = _mode_of(root.stat().st_mode if root.exists() else 0o755)
             if content.size_bytes <= MAX_VALUE_BYTES:
@@ -100,7 +100,7 @@ class Packer:
     def _inventory(self) -> ImageInventory:
         return ImageInventory.ask(self.session)
 
-    def _image(self, content: _Content) -> str:
+    def _image(self, content: _PathContent) -> str:
         """Return the reference of the image with this content, and upload it if no host has it."""
         name, digest, size = f"{self.stack}/files", hashlib.sha256(), 0
         for chunk in content.layer():
@@ -132,7 +132,7 @@ class Packer:
 
 
 @dataclass(frozen=True, slots=True)
-class _Content:
+class _PathContent:
     """A file, or the archive of a folder with these entries."""
 
     root: Path
@@ -144,7 +144,7 @@ class _Content:
     """Its chunks; None if it is larger than KEPT_BYTES."""
 
     @classmethod
-    def read(cls, root: Path, entries: Sequence[TreeEntry]) -> _Content:
+    def read(cls, root: Path, entries: Sequence[TreeEntry]) -> _PathContent:
         digest, chunks, size = hashlib.sha256(), list[bytes](), 0
         for chunk in read_content(root, entries):
             digest.update(chunk)
