@@ -12,7 +12,7 @@ from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.names import REMOVED_STATES
 from node.cli.options import connection_options, wait_options
-from node.cli.output import Column, clean
+from node.cli.output import Column, clean, message_of
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
@@ -89,7 +89,10 @@ def wait_for_moves(session: ApiSession, moves: Sequence[Json]) -> None:
                 staying.append(left.pop(each))
         done = len(moves) - len(left) - len(staying)
         lines = [f"{done} of {count(len(moves), 'container')} moved"]
-        return PollResult(None, not left, lines, why=_names(left.values()), milestone=done)
+        names = {each["name"] for each in left.values()}
+        starting = (row for key, row in rows.items() if key not in left and row["name"] in names)
+        why = "; ".join(clean(f"{row['name']}: {message_of(row) or row['state']}") for row in starting)
+        return PollResult(None, not left, lines, why=why or _names(left.values()), milestone=done)
 
     follow(session, poll, "the rebalancing", "see `node container ls`")
     if staying:

@@ -7,6 +7,7 @@ from typing import Any, cast
 import pytest
 
 from node.cli.commands.drains import drain_of, wait_for_drains
+from node.cli.commands.rebalance import wait_for_moves
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import NamedRow
 from node.cli.session import ApiSession
@@ -110,6 +111,16 @@ def test_rebalance_shows_the_moves_asks_and_makes_them(typed: Typed, served: Ser
     assert hosts["shop_web_4"] == "1h3"
     assert "nothing to move" in typed("rebalance", "--all").err
     assert typed("rebalance", "--all", "shop/web").code == 2
+
+
+def test_rebalancing_that_is_stuck_says_what_the_replacement_waits_for():
+    old = {"id": "1i1", "name": "web_1", "state": "running", "movesToHostId": "1h2"}
+    new = {"id": "1i2", "name": "web_1", "state": "starting", "transitioningMessage": "pulling its image"}
+    settings = SimpleNamespace(wait=True, progress="plain", quiet=False, json=False, wait_timeout=0.0)
+    session = SimpleNamespace(list=lambda kind: [old, new], settings=settings, variables={})
+    with pytest.raises(NotConverged) as stuck:
+        wait_for_moves(session, [{"containerId": "1i1", "name": "web_1"}])
+    assert stuck.value.why == "web_1: pulling its image"
 
 
 class Node:

@@ -192,7 +192,8 @@ def _unscheduled(state: State, row: Service) -> Problem:
     never = Remedy("schedule-backups", "service", row.id, name, (("every", "never"), ("env", f"1a{owner}")))
     advice, first = f"`{daily.command}`; if it needs none, `{never.command}`", daily
     if repository_of(state, owner) is None:
-        advice, first = f"see `node volume repository set --help`; then {advice}", repository_remedy(owner)
+        first = repository_remedy(owner)
+        advice = f"`{first.command}`; then {advice}"
     what, subject = f"{name} has data, and no scheduled backup", ProblemSubject("service", row.id, name)
     found = _warning(f"no-backup-{row.id}", "backup", what, advice, row.created, subject, owner)
     return replace(found, severity="notice", remedies=(first, never))
