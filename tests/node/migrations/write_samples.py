@@ -1,10 +1,9 @@
-"""Writes the samples of one format into a folder. It runs in the source of that format's commit: see make_samples.py.
+"""Writes the samples of the present format into a folder, for make_samples.py.
 
-A sample is a folder as a killed daemon leaves it, with the snapshot that the commit itself makes of it, and from 0.4 on
-a backup. The logs come from the commit's simulator. Its tests supply states with the tables that those leave empty.
+A sample is a folder as a killed daemon leaves it, with the snapshot that the release itself makes of it, and a
+backup. The logs come from the simulator. The tests supply states with the tables that those leave empty.
 """
 
-import importlib
 import os
 import sys
 from pathlib import Path
@@ -12,9 +11,9 @@ from random import Random
 
 import msgspec
 import pytest
-from msgspec.structs import replace
 
-from node.commands import InitCluster, encode_proposal
+from node.capabilities.state_backups import file
+from node.commands import encode_proposal
 from node.config import FEATURE_LEVEL, VERSION
 from node.model import State
 from node.state.apply import apply_proposals
@@ -49,14 +48,10 @@ def write_sample(folder, state, start, tail):
     # The last ten are not known to be committed.
     store.write(Output(HardState(1), None, None, None, tuple(entries), (), (), False, (), 0.0), max(1, len(tail) - 9))
     (folder / "expected").write_bytes(encode_state(state))
-    if FEATURE_LEVEL >= 4:
-        (folder / "backup").write_bytes(backup_of(state))
+    (folder / "backup").write_bytes(backup_of(state))
 
 
 def backup_of(state):
-    file = importlib.import_module(
-        "node.backups.file" if FEATURE_LEVEL == 4 else "node.capabilities.state_backups.file"
-    )
     recipient = file.Recipient(public_of(BACKUP_KEY)).text
     facts = {"cluster": state.cluster.id, "created": state.last_at, "feature_level": state.feature_level}
     header = file.BackupHeader(**facts, index=1, version=VERSION, host="h1", recipient=recipient)
@@ -70,7 +65,7 @@ def states_of_tests(missing):
 
     def watch(txn):
         state = finish(txn)
-        if getattr(state, "feature_level", 1) == FEATURE_LEVEL:
+        if state.feature_level == FEATURE_LEVEL:
             found.update(dict.fromkeys((filled(state) & missing) - found.keys(), state))
         if found.keys() == missing:
             pytest.exit("all tables have had rows")
@@ -83,22 +78,14 @@ def states_of_tests(missing):
     return found
 
 
-def with_own_format(proposal):
-    if not isinstance(proposal.command, InitCluster):
-        return proposal
-    return replace(proposal, command=replace(proposal.command, feature_level=FEATURE_LEVEL))
-
-
 def main(into):
     missing = set(TABLES)
     for seed, has_snapshot in ((10, False), (11, True)):
         story = StateStory(seed, lambda line: None)
         story.run()
         log, cut = story._log, len(story._log) // 2 if has_snapshot else 0
-        if FEATURE_LEVEL == 3:  # Its simulator founds clusters of format 1.
-            log = [with_own_format(each) for each in log]
         state = apply_proposals(None, log).state
-        assert getattr(state, "feature_level", 1) == FEATURE_LEVEL
+        assert state.feature_level == FEATURE_LEVEL
         write_sample(into / f"log-{seed}", state, apply_proposals(None, log[:cut]).state, log[cut:])
         missing -= filled(state)
     for table, state in states_of_tests(missing).items() if missing else ():
