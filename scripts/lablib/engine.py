@@ -19,6 +19,10 @@ from scripts.lablib.space import Space
 
 _SOCKET = "/run/docker.sock"
 _CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
+CONTAINERD_CONFIG = 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n'
+STORE_CONFIG = json.dumps({"features": {"containerd-snapshotter": True}})
+STORE_OPTIONS = (f"--containerd={_CONTAINERD_SOCKET}", "--config-file=/run/daemon.json")
+"""The options of dockerd for the containerd image store, with STORE_CONFIG in that file."""
 _PACKAGES = ("docker.io", "docker-cli", "docker-buildx", "containerd")
 """runc stays the machine's: that of a later suite needs a later C library."""
 
@@ -82,7 +86,8 @@ def start_engine(space: Space, env: Mapping[str, str], *, has_bridge: bool = Tru
         bridge = f"--bip={names.engine_bridge(space.host)}" if has_bridge else "--bridge=none"
         argv = ["dockerd", bridge, "--exec-opt=native.cgroupdriver=cgroupfs"]
         if space.layout.containerd_mark(space.host).exists():
-            argv += _start_containerd(space, env)
+            _start_containerd(space, env)
+            argv += STORE_OPTIONS
         pid = space.detach([*argv, f"--cgroup-parent=/{space.layout.cgroup}/{space.host}"], log, env=env)
         # By its PID, for until it has become dockerd it does not go by that name.
         procs.wait_until(lambda: is_up(space) or not space.path(f"/proc/{pid}").exists(), timeout=60, step=0.05)
@@ -93,15 +98,14 @@ def start_engine(space: Space, env: Mapping[str, str], *, has_bridge: bool = Tru
         raise LabError(f"{space.host}: dockerd does not answer; the end of {log}:\n{tail}")
 
 
-def _start_containerd(space: Space, env: Mapping[str, str]) -> list[str]:
-    """Start containerd as a service of its own, as Docker's packages do; return dockerd's options for its store."""
-    space.path("/run/containerd.toml").write_text('version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n')
-    space.path("/run/daemon.json").write_text(json.dumps({"features": {"containerd-snapshotter": True}}))
+def _start_containerd(space: Space, env: Mapping[str, str]) -> None:
+    """Start containerd as a service of its own, as Docker's packages do."""
+    space.path("/run/containerd.toml").write_text(CONTAINERD_CONFIG)
+    space.path("/run/daemon.json").write_text(STORE_CONFIG)
     if not _daemon_pids(space, "containerd"):
         log = space.layout.log_path(space.host, "containerd")
         space.detach(["containerd", "--config=/run/containerd.toml"], log, env=env)
         procs.wait_until(space.path(_CONTAINERD_SOCKET).exists, timeout=60, step=0.05)
-    return [f"--containerd={_CONTAINERD_SOCKET}", "--config-file=/run/daemon.json"]
 
 
 def stop_engine(space: Space) -> None:

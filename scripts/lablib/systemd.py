@@ -51,16 +51,24 @@ cd /run/units
 cp /lib/systemd/system/systemd-journald.service /lib/systemd/system/systemd-journald.socket .
 for each in sysinit basic network-online shutdown; do echo '[Unit]' >$each.target; done
 printf '[Unit]\\nWants=systemd-journald.service docker.service\\n' >multi-user.target
-printf '[Service]\\nType=notify\\nKillMode=process\\nExecStart=%s\\n' {dockerd} >docker.service
+printf '[Unit]\\nWants=containerd.service\\nAfter=containerd.service\\n' >docker.service
+printf '[Service]\\nType=notify\\nKillMode=process\\nExecStart=%s\\n' {dockerd} >>docker.service
+{engine}
 cd /
 mount --make-rshared /
 exec env -i container=lab SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/units SYSTEMD_GENERATOR_PATH=/run/none \\
     {program} --unit=multi-user.target
 """
+_CONTAINERD_STORE = f"""
+echo {shlex.quote(engine.CONTAINERD_CONFIG)} >/run/containerd.toml
+echo {shlex.quote(engine.STORE_CONFIG)} >/run/daemon.json
+printf '[Service]\\nType=notify\\nKillMode=process\\n' >containerd.service
+echo 'ExecStart=containerd --config=/run/containerd.toml' >>containerd.service
+"""
 
 
 class SystemdHost:
-    """A lab host whose Docker and commands are under systemd."""
+    """A lab host whose Docker and commands are under systemd. It keeps its release of Docker, and its images."""
 
     def __init__(self, lab: Lab, host: str) -> None:
         ground.install({"systemctl": "systemd", "sudo": "sudo", "curl": "curl"}, lambda _: None)
@@ -72,9 +80,14 @@ class SystemdHost:
         self.lab.stop_engine(self.host)
         cgroup = f"{self.lab.layout.cgroup}/{self.host}"
         options = f"--bip={names.engine_bridge(self.host)} --exec-opt=native.cgroupdriver=cgroupfs"
+        choice = engine.installed_engine(self.lab.layout, self.host)
+        steps = [f"ln -sf {shlex.quote(str(choice.programs))}/* /usr/local/bin"] if choice.programs else []
+        if choice.has_containerd_store:
+            steps.append(_CONTAINERD_STORE)
+            options = " ".join((options, *engine.STORE_OPTIONS))
         dockerd = shlex.quote(f"dockerd {options} --cgroup-parent=/{cgroup}")
         folder = shlex.quote(str(self.lab.layout.host_folder(self.host)))
-        boot = _BOOT.format(folder=folder, dockerd=dockerd, program=_PROGRAM)
+        boot = _BOOT.format(folder=folder, dockerd=dockerd, engine="\n".join(steps), program=_PROGRAM)
         log = self.lab.log_path(self.host, "systemd")
         self.lab.detach(self.host, ["sh", "-euc", _ENTER.format(cgroup=cgroup, boot=shlex.quote(boot))], log)
         if not procs.wait_until(lambda: (space := self._find()) is not None and engine.is_up(space), timeout=60):
