@@ -84,6 +84,7 @@ class WatchedConsensus(Consensus):
     def __init__(self, watch: RaftWatch, pace: Pace, *args: Any, **named: Any) -> None:
         super().__init__(*args, **named)
         self.watch, self.pace = watch, pace
+        self._watch_disk()
 
     def propose_config(self, config: Config) -> None:
         """A removed host gets no vote, and while all voters are well, it loses its own before any other change."""
@@ -111,13 +112,18 @@ class WatchedConsensus(Consensus):
         await super()._execute_output(raft, output, nursery)
         self.watch.check_commit(self._me, raft, raft.commit_index)
 
-    async def _write(self, output: Output, commit: Index) -> None:
-        await super()._write(output, commit)
-        self.watch.wrote(self._me, self.raft, output)
+    def _watch_disk(self) -> None:
+        write, restore = self._output._write, self._output.restore
 
-    async def _restore(self, saved: SavedState, commit: Index) -> None:
-        self.watch.restores(self._me, saved, commit)
-        await super()._restore(saved, commit)
+        async def watched_write(output: Output, commit: Index) -> None:
+            await write(output, commit)
+            self.watch.wrote(self._me, self.raft, output)
+
+        async def watched_restore(saved: SavedState, commit: Index) -> None:
+            self.watch.restores(self._me, saved, commit)
+            await restore(saved, commit)
+
+        self._output._write, self._output.restore = watched_write, watched_restore
 
 
 @dataclass(eq=False)
