@@ -24,7 +24,7 @@ STANDBY_LOSS = "The standby copy and its snapshots are deleted."
 
 def yes_option[F: Callable[..., Any]](*more: str) -> Callable[[F], F]:
     """Add --yes, which skips the confirmation; `more` are aliases for it."""
-    help_ = "Do not ask for confirmation."
+    help_ = "Do not ask. Without a terminal nothing is asked, and only full names and ids are accepted."
     return click.option("--yes", "-y", *more, "yes", is_flag=True, help=help_)
 
 

@@ -167,7 +167,7 @@ def run_failover(session: ApiSession, row: Json, *, force: bool = False) -> Json
     help="Use the last copy although the stack's host is up, or although it lacks data that the services need.",
 )
 @click.option("--dry-run", is_flag=True, help="Only show what would be done.")
-@yes_option()
+@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options(math.inf)
 @connection_options()
 @pass_session
