@@ -98,6 +98,7 @@ def test_push_bad_push_and_rollback(light: LightCluster, tmp_path: Path) -> None
     assert service(node, "web")["state"] == "active"
 
 
+@pytest.mark.tier(4)
 def test_tag_with_a_submodule_is_followed_and_a_deleted_service_is_stopped(light: LightCluster, tmp_path: Path) -> None:
     [node], repository = light.make(1), GitRepository(tmp_path / "git")
     part = repository.commit({"compose.yaml": "services: {web: {image: nginx}}"})
@@ -124,6 +125,7 @@ def test_tag_with_a_submodule_is_followed_and_a_deleted_service_is_stopped(light
     assert [service(node, name)["state"] for name in ("web", "worker", "manual")] == ["active", "inactive", "active"]
 
 
+@pytest.mark.tier(4)
 def test_deployment_ends_as_its_release_if_the_source_is_changed_meanwhile(light: LightCluster, tmp_path: Path) -> None:
     [node], repository = light.make(1), GitRepository(tmp_path / "git")
     repository.commit(NEEDS_ROOM)
