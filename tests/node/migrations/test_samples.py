@@ -31,6 +31,9 @@ NOT_EXCHANGED = ("confinement", "others")
 ME, BACKUP_KEY = "1" * 32, bytes(range(32))
 
 
+FORMATS = (*RELEASES, FEATURE_LEVEL)
+
+
 @pytest.fixture(params=RELEASES)
 def level(request):
     return request.param
@@ -98,6 +101,19 @@ async def test_folder_of_a_killed_daemon_opens_and_takes_changes_after_the_barri
             assert read_snapshot(store.load_snapshot().state).old is None
 
 
+@pytest.mark.parametrize("level", [FEATURE_LEVEL])
+async def test_log_of_the_present_format_leads_to_the_state_that_its_release_has_computed(samples):
+    tables = set()
+    for sample in samples:
+        with closing(LogStore(sample / "state.db", must_exist=True)) as store:
+            consensus = start(store, None)
+            async with running(consensus):
+                await until(lambda each=consensus: each.leads_currently)
+                assert encode_state(consensus.state) == (sample / "expected").read_bytes(), sample.name
+                tables |= {table for table in TABLES if getattr(consensus.state, table)}
+    assert tables == set(TABLES)
+
+
 def start(store, keep_old):
     adapters = {"members": dict, "now_ms": now_ms, "rng": Random(1), "keep_old": keep_old}
     return Consensus(ME, ThreadedStore(store), FakeTransport(), **adapters)
@@ -109,7 +125,7 @@ async def until(holds):
             await trio.sleep(0.01)
 
 
-@pytest.mark.parametrize("level", [each for each in RELEASES if each >= 4])
+@pytest.mark.parametrize("level", [each for each in FORMATS if each >= 4])
 def test_backup_opens(samples):
     for sample in samples:
         opened = open_backup((sample / "backup").read_bytes(), BACKUP_KEY).state
