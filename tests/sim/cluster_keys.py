@@ -42,13 +42,14 @@ class KeyWatch:
 
 
 def why_keys_differ(members: Sequence[SimHost], state: State) -> str | None:
-    """At rest all hosts have one gossip key and sign with one key, and containers have the keys that they had."""
+    """At rest all hosts have one gossip key and sign with one key, and containers keep their keys as sessions do."""
     rotation = state.cluster.key_rotation or NO_ROTATION
     if rotation.due or rotation.step != "done":
         return f"rotation {rotation.number} of keys is at {rotation.step}, and due is {rotation.due!r}"
     keys = [host.life.node._base.keys for host in members if host.life is not None]
     if len({key for each in keys for key in each.gossip().keys}) > 1 or len({each.signing[0] for each in keys}) > 1:
         return "the hosts have different keys"
-    return (
-        None if {each.lasting() for each in keys} <= {derive_key(bytes(32), SIGNING)} else "containers lose their keys"
-    )
+    lasting = {each.lasting() for each in keys}
+    if len(lasting) > 1 or any((each == derive_key(bytes(32), SIGNING)) == bool(rotation.sessions) for each in lasting):
+        return "the keys of containers must end exactly when sessions do"
+    return None
