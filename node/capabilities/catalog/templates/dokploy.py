@@ -286,16 +286,18 @@ class _Conversion:
 
     def _publish(self, name: str, service: Json) -> None:
         """Put the template's domains in the place of Traefik's labels, unless those keep visitors out."""
-        is_guarded = False
+        keys = list[str]()
         for holder in (service, service.get("deploy") or {}):
             if labels := _pairs(holder.get("labels")):
-                is_guarded |= any(map(_GUARD.match, labels))
+                keys += labels
                 holder["labels"] = {key: each for key, each in labels.items() if not key.startswith("traefik.")}
-        if is_guarded:
+        if any(map(_GUARD.match, keys)):
             del self._domains[name]
             self._warn(f"{name} is not published, since Traefik guards it: use `node domain add` with a login")
-        else:
-            service["x-corral"] = {"domains": self._domains[name]}
+            return
+        service["x-corral"] = {"domains": self._domains[name]}
+        if any(key.startswith("traefik.") and ".middlewares" in key for key in keys):
+            self._warn(f"{name} is published without its middlewares for Traefik: see whether it needs a login")
 
     def _environment(self, service: Json) -> Json:
         """Return the variables of a service, with those of its `env_file`."""

@@ -142,7 +142,7 @@ def test_domains_are_questions_and_take_the_place_of_traefik() -> None:
         networks=["dokploy-network"],
         labels=[
             "traefik.http.routers.a.rule=Host(`old.example.com`)",
-            "traefik.http.routers.a.middlewares=redirect-to-https@file",
+            "traefik.http.routers.a.middlewares=login",
             "a=b",
         ],
         environment={"URL": "http://${HOST}:80/a", "DIRECT": "http://${HOST}:81", "CONF": "listen http://${HOST}"},
@@ -161,6 +161,7 @@ def test_domains_are_questions_and_take_the_place_of_traefik() -> None:
         "listen http://shop.test",
     ]
     assert launch.labels.keys() == {"a", HASH}
+    assert "whether it needs a login" in version.warnings[0]
 
 
 @pytest.mark.parametrize("guard", ["basicAuth.users=ann:x", "ipallowlist.sourcerange=192.0.2.1"])
