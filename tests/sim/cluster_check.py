@@ -58,6 +58,10 @@ class Digests:
         return known[1]
 
 
+def _is_member(host: SimHost, state: State) -> bool:
+    return any(row.node == host.node and row.removed is None for row in state.hosts.values())
+
+
 @dataclass(eq=False)
 class Wanted:
     """What clients were promised of one service; what they were not told about may have happened or not."""
@@ -88,8 +92,7 @@ class Checker(Watcher):
     """The index and the time of the last state that a daemon has shown."""
     _had: dict[SimHost, int] = field(default_factory=dict)
     """The last entry that a host has applied in any of its lives."""
-    _digests: dict[str, str] = field(default_factory=dict)
-    _by_index: dict[Index, str] = field(default_factory=dict)
+    _digests: dict[tuple[str, str], str] = field(default_factory=dict)
     _known: set[str] = field(default_factory=set)
     _ran: set[tuple[str, str]] = field(default_factory=set)
     """(name, address) of containers that some applied state had running."""
@@ -112,25 +115,33 @@ class Checker(Watcher):
             self._check_time(host.name, host.life, state.last_at)
         key = next(reversed(state.recent[-1]), "") if state.recent else ""
         if crc32(key.encode()) % DIGEST_ONE_IN == 0:
-            digest = self.digests.of(state)
-            self.require(self._digests.setdefault(key, digest) == digest, f"{host.name} has another state at {key}")
+            self._check_equal(host, state, key)
         if key in self._known:
             return
         self._known.add(key)
         self._check_taken(state)
         check_invariants(state)
         if host.life is not None:
-            self._check_sealed(host.life.consensus.stored_state, state)
+            self._check_sealed(host.life.consensus.stored_state, state, is_member=_is_member(host, state))
         for row in state.containers.values():
             if row.desired != "running" or row.removed is not None or row.restarts_wanted:
                 self._given_up.add(row.uuid)
             if row.removed is None and row.seen.status == "running" and row.address:
                 self._ran.add((row.name.lower(), row.address))
 
-    def _check_sealed(self, stored: State, shown: State) -> None:
+    def _check_equal(self, host: SimHost, shown: State, at: str) -> None:
+        """All hosts store the same, and all members read the same. Others have no claim to the keys of the texts."""
+        states = {"stores": host.life.consensus.stored_state} if host.life is not None else {}
+        if _is_member(host, shown):
+            states["reads"] = shown
+        for verb, digest in ((verb, self.digests.of(state)) for verb, state in states.items()):
+            is_equal = self._digests.setdefault((verb, at), digest) == digest
+            self.require(is_equal, f"{host.name} {verb} another state at {at}")
+
+    def _check_sealed(self, stored: State, shown: State, *, is_member: bool) -> None:
         for row in (*stored.services.values(), *stored.containers.values()):
             self.require(None not in map(key_number, private_texts(row)), f"{row.name} is stored with a plain variable")
-        for row in (*shown.services.values(), *shown.containers.values()):
+        for row in (*shown.services.values(), *shown.containers.values()) if is_member else ():
             self.require(set(map(key_number, private_texts(row))) <= {None}, f"a variable of {row.name} stays sealed")
 
     def _check_time(self, name: str, life: Life, at: int) -> None:
@@ -206,8 +217,7 @@ class Checker(Watcher):
         self.require(index >= had or not life.consensus.is_current, f"{host.name} is current at {index}, and had {had}")
         self._had[host] = max(had, index)
         if index % DIGEST_ONE_IN == 0:
-            digest = self.digests.of(life.consensus.state)
-            self.require(self._by_index.setdefault(index, digest) == digest, f"{host.name} differs at {index}")
+            self._check_equal(host, life.consensus.state, f"entry {index}")
 
     # At the end.
 
