@@ -13,6 +13,7 @@ from node.model import SealedSecret, State
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import AgentMemory, Start, counts_toward_limit
 from node.ports import EngineError, SecretFiles
+from node.state.texts.cipher import TextCipher
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done
 from tests.node.capabilities.keys.test_join_secrets import private_of
@@ -47,6 +48,15 @@ async def test_container_keeps_running_if_the_new_value_cannot_be_opened() -> No
     with pytest.raises(EngineError, match="node secret update db"):
         await act(done(state, UpdateSecret(id=1, secret=SealedSecret(1, b"garbage"))), engine)
     assert [one.status for one in await engine.list_containers()] == ["running"]
+
+
+async def test_no_container_gets_a_variable_that_is_still_sealed() -> None:
+    state, engine = placed(), MemoryEngine(lambda: 1)
+    (row,) = state.containers.values()
+    launch = replace(row.launch, environment={"PASSWORD": TextCipher([bytes(32)]).seal(5, "one")})
+    with pytest.raises(EngineError, match="no key for the variable PASSWORD"):
+        await act(replace(state, containers={row.id: replace(row, launch=launch)}), engine)
+    assert not await engine.list_containers()
 
 
 async def test_host_without_the_key_says_what_it_waits_for() -> None:
