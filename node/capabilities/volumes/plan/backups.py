@@ -56,6 +56,8 @@ CHECK_INTERVAL_MS = 7 * 86_400_000
 """Time between two checks of a repository."""
 CHECK_RETRY_MS = 86_400_000
 """Time until the first check of a repository, and until the next one after a check that has not passed."""
+_NO_DATA = "it has a backup schedule, but no data on its host: see docs/concepts/volumes.md"
+_LEFT_OUT = "the volume {} has options, and is left out: mount its folder by its path instead"
 
 
 class Precedence(NamedTuple):
@@ -312,10 +314,11 @@ def _backup_sets(state: State, host_id: int | None) -> Steps[list[_BackupSet]]:
         volumes = (one for one in each.volumes if not each.leaves_to(first.get(one.name, each), one.name))
         own = each._replace(volumes=tuple(volumes))
         earlier = {first[one.name].row.id: first[one.name] for one in own.volumes if one.name in first}
-        has_work = own.volumes or own.left_out or own.rank == 0
-        if has_work and not any(other.makes_needless(own) for other in earlier.values()):
+        if (own.volumes or own.rank == 0) and not any(other.makes_needless(own) for other in earlier.values()):
             found.append(own)
             first |= {one.name: own for one in own.volumes if one.name not in first}
+        elif own.left_out:
+            found.append(own._replace(volumes=()))
         yield
     return found
 
@@ -347,6 +350,7 @@ def _scheduled(state: State, host_id: int | None = None) -> Steps[list[_Schedule
         key, schedule = backup_key(wanted.row.host_id or 0, wanted.volumes), schedule_of(state, wanted.row)
         if wanted.volumes and (first := first_by_key.setdefault(key, wanted)) is not wanted:
             if wanted.rank == INHERITED_RANK or first.makes_needless(wanted):
+                found += [_Scheduled(wanted.row, schedule, (), None, None, wanted.left_out)] if wanted.left_out else []
                 continue
             schedule = f"its settings are ignored, as {first.row.title} has others for the same volumes: keep only one"
         own = sorted(tasks.get(key, ()), key=lambda each: -each.id)
@@ -500,7 +504,8 @@ def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, in
         due = each.row.created
         if each.last_good is not None and not isinstance(each.schedule, str):
             due = _due_after(each.schedule, each.last_good.created)
-        yield (each.row, problem, min(due, now)) if (problem := _problem_of(state, each, now)) else None
+        problem = "; ".join(filter(None, (_problem_of(state, each, now), *map(_LEFT_OUT.format, each.left_out[:1]))))
+        yield (each.row, problem, min(due, now)) if problem else None
 
 
 def failed_manual_backups(state: State) -> Iterator[VolumeTask | None]:
@@ -526,13 +531,11 @@ def _problem_of(state: State, each: _Scheduled, now: int) -> str:
         return NO_REPOSITORY
     if each.last is not None and each.last.has_failed:
         return f"the last one has failed: {each.last.message[:400]}"
-    if each.left_out:
-        return f"the volume {each.left_out[0]} has options, and is left out: mount its folder by its path instead"
     since = _created(state, each.row) if each.last_good is None else each.last_good.created
     service = state.services.get(each.row.service_id or 0)
     is_new = now - max(repository.backup_changed_at, service.backup_changed_at if service else 0) <= LATE_MS
     if is_new or now <= _due_after(each.schedule, _due_after(each.schedule, since)) + LATE_MS:
         return ""
     if not each.volumes:
-        return "it has a backup schedule, but no data on its host: see docs/concepts/volumes.md"
+        return "" if each.left_out else _NO_DATA
     return f"overdue, there was none for {(now - since) // 3_600_000} h"

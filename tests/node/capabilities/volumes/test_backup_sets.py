@@ -178,3 +178,19 @@ def test_volume_that_binds_a_folder_is_reported_and_fails_no_backup_of_the_other
     assert [names_in(each) for each in backups_of(state)] == backed_up
     [(_, problem, _)] = filter(None, failing_backups(state, NOW))
     assert "the volume media has options" in problem
+
+
+def test_volume_that_binds_a_folder_is_reported_if_another_schedule_has_the_others():
+    bind = VolumeOptions(options={"type": "none", "o": "bind", "device": "/srv/media"})
+    state = environment([writing("data", "logs"), writing("media", "data", volume_options={"media": bind})])
+    assert [names_in(each) for each in backups_of(state)] == ["data logs"]
+    [(_, problem, _)] = filter(None, failing_backups(state, NOW))
+    assert "the volume media has options" in problem
+
+
+def test_volume_that_binds_a_folder_hides_no_overdue_backup():
+    bind = VolumeOptions(options={"type": "none", "o": "bind", "device": "/srv/media"})
+    state = environment([writing("media", "data", volume_options={"media": bind})])
+    [(_, problem, _)] = filter(None, failing_backups(state, NOW + 30 * 86_400_000))
+    assert problem.startswith("overdue")
+    assert "the volume media has options" in problem
