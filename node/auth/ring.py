@@ -72,7 +72,7 @@ class Ring:
     """The gossip key that this rotation has generated; `previous` is the key that it replaces."""
     previous: bytes
     first: bytes
-    """The cluster's original key; retained because the credentials of running containers are derived from it."""
+    """The cluster's original key; tokens of services, hashes of passwords and the first sealed texts depend on it."""
     fading: tuple[tuple[bytes, int], ...] = ()
     """Retired signing keys, newest first, each with its expiry time in milliseconds since the epoch."""
     issuing: bytes = b""

@@ -41,7 +41,7 @@ def caller_of(
 ) -> Caller:
     """Authenticate a request by its headers, session cookie, client certificate or `token` in `query`.
 
-    `keys` verify session tokens.  `lasting` is the never-rotated key from which the API keys of containers are derived.
+    `keys` verify session tokens.  `lasting` is the key from which the API keys of containers are derived.
     Raises ApiError 403 if a key made for kubectl or Docker is used outside its proxy path.
     """
     enforce = (request.header("x-enforce-authentication") or "").lower() == "true"

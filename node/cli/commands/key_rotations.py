@@ -26,7 +26,7 @@ _SESSIONS = {
 _API_KEYS = {
     "gossip": "API keys, the keys of containers and secrets stay as they are.",
     "sessions": "The API keys of running containers end: remove these containers, and their services make new ones. "
-    "Other API keys and secrets stay as they are.",
+    "A git deployment that is under way must be repeated. Other API keys and secrets stay as they are.",
 }
 
 
