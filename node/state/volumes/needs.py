@@ -92,6 +92,10 @@ class VolumeUnit:
         needs.sort(key=lambda need: (need.is_kept, not need.is_disposable, need.writes))
         return sorted({need.name: need for need in needs}.values())
 
+    @cached_property
+    def need_by_name(self) -> dict[str, VolumeNeed]:
+        return {need.name: need for need in self.needs}
+
     def needs_of(self, launch: LaunchConfig) -> Iterator[VolumeNeed]:
         """Yield the needs of one of `launches`."""
         if launch.data_volumes:

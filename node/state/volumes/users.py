@@ -145,17 +145,21 @@ def with_anonymous_rows(txn: Txn, row: Container) -> Container:
 
 def detach_volumes(txn: Txn, row: Container) -> None:
     """Note that a container is gone. Its volumes stay bound, unless nothing relies on them any more."""
+    if not row.volume_ids:
+        return
     service = txn.table(Service).get(row.service_id or 0)
+    # The views outlast the writes below, since needs depend on no row of a volume.
+    gone, present = VolumeUnit.of(txn.view(), row), VolumeUnit.of(txn.view(), service or row)
     for volume in filter(None, map(txn.table(Volume).get, row.volume_ids)):
         volume = replace(volume, left_at=txn.at) if row.seen.starts or row.first_started else volume
         if _was_never_used(txn, row, volume):
             txn.put(replace(volume, state="released", service_ids=()))
-        elif service is None or volume.is_disposable or not _relies_on(txn, row, volume):
+        elif service is None or volume.is_disposable or not _relies_on(gone, volume):
             _settle(txn, volume, is_given_up=False)
-        elif is_used_by(txn, service, volume):  # Also after a rollback of the upgrade that gave it up.
+        elif _is_used_by(present, volume):  # Also after a rollback of the upgrade that gave it up.
             _settle(txn, replace(volume, service_ids=tuple(sorted({service.id, *volume.service_ids}))))
         else:
-            _settle(txn, volume, is_given_up=service.id not in volume.service_ids and _writes_to(txn, row, volume))
+            _settle(txn, volume, is_given_up=service.id not in volume.service_ids and _writes_to(gone, volume))
 
 
 def _was_never_used(txn: Txn, last: Container, volume: Volume) -> bool:
@@ -176,40 +180,40 @@ def release_unused(txn: Txn, service: Service) -> None:
     Call it before an upgrade is stored: its consent does not cover what a rollback has left. A removed service keeps
     its named volumes and folders, for a later one.
     """
-    before = txn.table(Service)[service.id]
+    before, after = (VolumeUnit.of(txn.view(), each) for each in (txn.table(Service)[service.id], service))
     for volume in txn.volumes.of_service(service.id):
-        is_dropped = is_used_by(txn, before, volume) and not is_used_by(txn, service, volume)
+        is_dropped = _is_used_by(before, volume) and not _is_used_by(after, volume)
         if is_dropped if service.removed is None else volume.kind == "anonymous":
             others = tuple(each for each in volume.service_ids if each != service.id)
-            is_given_up = volume.state == "bound" and _writes_to(txn, before, volume)
+            is_given_up = volume.state == "bound" and _writes_to(before, volume)
             _settle(txn, replace(volume, service_ids=others), is_given_up=is_given_up)
 
 
-def is_used_by(txn: Txn, service: Service, volume: Volume) -> bool:
-    """Whether the present launch configs of a service rely on a volume. `:ro` does not give up what it has written."""
+def _is_used_by(unit: VolumeUnit, volume: Volume) -> bool:
+    """Whether the launch configs of a service's unit rely on a volume. `:ro` does not give up what it has written."""
+    assert unit.service is not None
     if volume.kind == "anonymous":
-        launch = unit_by_name(service.launch, service.sidekicks).get(volume.sidekick)
+        launch = unit_by_name(unit.service.launch, unit.service.sidekicks).get(volume.sidekick)
         return launch is not None and inherits_volume(launch, volume.path)
-    has_written = service.id in volume.service_ids and volume.content != "none"
-    needs = (need for need in VolumeUnit.of(txn.view(), service).needs if need.name == volume.name)
-    return any(need.is_kept or (has_written and not need.is_disposable) for need in needs)
+    has_written = unit.service.id in volume.service_ids and volume.content != "none"
+    need = unit.need_by_name.get(volume.name)
+    return need is not None and (need.is_kept or (has_written and not need.is_disposable))
 
 
-def _relies_on(txn: Txn, row: Container, volume: Volume) -> bool:
-    return not may_lose_data(row.launch) and (volume.kind != "folder" or _writes_to(txn, row, volume))
+def _relies_on(container: VolumeUnit, volume: Volume) -> bool:
+    return not may_lose_data(container.launches[0]) and (volume.kind != "folder" or _writes_to(container, volume))
 
 
-def _writes_to(txn: Txn, user: Service | Container, volume: Volume) -> bool:
+def _writes_to(unit: VolumeUnit, volume: Volume) -> bool:
     """Only a writer is asked for consent, and so can give a volume up."""
-    needs = VolumeUnit.of(txn.view(), user).needs
-    return volume.kind == "anonymous" or any(need.name == volume.name and need.writes for need in needs)
+    return volume.kind == "anonymous" or ((need := unit.need_by_name.get(volume.name)) is not None and need.writes)
 
 
 def _settle(txn: Txn, volume: Volume, *, is_given_up: bool = False) -> None:
     """Write a volume that has lost a user. An anonymous one needs no row once it is released: its host lists it."""
     holders = txn.allocations.holders.get(volume.id, {}).values()
     users = (service_exists(txn.view(), each) for each in volume.service_ids)
-    is_kept = any(chain(users, (_relies_on(txn, each, volume) for each in holders)))
+    is_kept = any(chain(users, (_relies_on(VolumeUnit.of(txn.view(), each), volume) for each in holders)))
     if is_given_up and not is_kept:
         given_up = {"is_disposable": True, "is_per_host": True} if holders else {"state": "released"}
         volume = replace(volume, service_ids=(), **given_up)
