@@ -27,7 +27,7 @@ def test_containers_go_on_after_new_keys_and_new_addresses(pair: Cluster) -> Non
     deploy(pair, "web", requestedHostId="1h1")
     deploy(pair, "keyed", labels=KEY_LABELS)
     token = shell(pair, KEYED, "wget -qO- http://rancher-metadata/latest/self/service/token")
-    pair.node("h2", "cluster", "rotate", "sessions", "--yes")
+    pair.node("h2", "cluster", "rotate", "gossip", "--yes")
     for host, (old, new) in MOVES.items():
         pair.kill(host)
         move = f"ip address delete {old}/24 dev eth0; ip address add {new}/24 dev eth0"
@@ -36,4 +36,7 @@ def test_containers_go_on_after_new_keys_and_new_addresses(pair: Cluster) -> Non
     pair.start("h2", "--peer", MOVES["h1"][1])
     eventually(lambda: " 0% packet loss" in shell(pair, KEYED, "ping -c1 -W2 web.meta"), "the overlay has new ends")
     assert '"data"' in shell(pair, KEYED, WITH_KEY)
+    assert shell(pair, KEYED, "wget -qO- http://rancher-metadata/latest/self/service/token") == token
+    pair.node("h2", "cluster", "rotate", "sessions", "--yes")
+    assert "401 Unauthorized" in shell(pair, KEYED, WITH_KEY)
     assert shell(pair, KEYED, "wget -qO- http://rancher-metadata/latest/self/service/token") == token
