@@ -82,6 +82,7 @@ class OrchestratorProxy:
     async def _admit(self, request: Request) -> ProxiedRequest:
         target = rules.parse_target(request.path)
         rules.check_site(request)
+        request = rules.with_session_header(request)
         caller = await self.authenticate(rules.with_basic_key(request))
         replica = self.node.replica
         who = name_caller(caller, replica.state, host_of_node(replica.state, replica.consensus.node))

@@ -15,7 +15,7 @@ import msgspec
 
 from node.api.audit.entries import account_of_caller, is_audited_status, issuing_account, with_key_maker
 from node.api.calls import browser
-from node.api.calls.context import Scope, role_of, scope_of, urls_of
+from node.api.calls.context import Scope, role_of, scope_of, session_cookie, urls_of
 from node.api.sockets import http_heads
 from node.api.sockets.http_heads import Headers, RewrittenHead
 from node.api.sockets.socket_routes import check_origin
@@ -146,6 +146,19 @@ def with_basic_key(request: Request) -> Request:
         return request
     basic = f"Basic {base64.b64encode(token.strip().encode()).decode()}"
     return replace(request, headers=(("authorization", basic), *request.headers))
+
+
+def with_session_header(request: Request) -> Request:
+    """Move a page's half of its session from the query, where websockets and links have it, into its header.
+
+    The query is passed on, and a pod may read it. Any other request is returned unchanged.
+    """
+    name, parts = browser.SESSION_HEADER.lower(), request.query.split("&")
+    if not browser.is_half_session(session_cookie(request)) or request.header(name) is not None:
+        return request
+    half = next((each.removeprefix("token=") for each in parts if each.startswith("token=")), "")
+    query = "&".join(each for each in parts if not each.startswith("token="))
+    return replace(request, query=query, headers=((name, half), *request.headers))
 
 
 def check_site(request: Request) -> None:

@@ -10,6 +10,7 @@ import pytest
 import trio
 from trio.testing import MockClock, memory_stream_pair, wait_all_tasks_blocked
 
+from node.api.calls.browser import split_session
 from node.api.routes import make_routes
 from node.api.serving import orchestrator_relay
 from node.api.sockets.orchestrator_proxy import MAX_PER_CALLER, ROLE_CHECK_INTERVAL
@@ -305,6 +306,18 @@ async def test_only_our_own_pages_act_with_the_session(kube: Scene, autojump_clo
         assert (await kube.refusal(await kube.ask(line, *page, header, by="")))[0] == 403
     await kube.ask("DELETE /api/v1/pods/a", *page, "X-API-CSRF: abc", "Origin: http://h1:8080", by="")
     assert b"corral:owner" in await kube.upstreams[0].heard()
+
+
+async def test_half_of_a_session_in_the_query_counts_and_reaches_no_pod(kube, autojump_clock):
+    own, cookie = halves = split_session(kube.admin.token)
+    page = (BROWSER, f"Cookie: token={cookie}")
+    assert (await kube.refusal(await kube.ask("GET /api/v1/pods/a/exec?tty=true", *page, by="")))[0] == 401
+    await kube.ask(f"GET /api/v1/pods/a/exec?tty=true&token={own}", *page, by="")
+    heard = await kube.upstreams[0].heard()
+    assert heard.startswith(b"GET /api/v1/pods/a/exec?tty=true HTTP/1.1")
+    assert not any(each.encode() in heard for each in halves)
+    await kube.ask("GET /api/v1/pods/a/proxy?token=of-the-pod", *page, f"X-API-Session: {own}", by="")
+    assert b"?token=of-the-pod " in await kube.upstreams[1].heard()
 
 
 async def test_answer_of_a_pod_is_inert_in_a_browser(kube: Scene, autojump_clock: MockClock) -> None:
