@@ -32,7 +32,17 @@ UI_NAMES = {"environment": "stack", "project": "environment"}
 """Types that have another name in the UI than in the API."""
 UNAUDITED_TYPES = ("publish", "scripts", "userPreference")
 """The API resource types for which no request is logged."""
-UNAUDITED_ACTIONS = ("exportconfig", "images", "logs", "lookup", "plan", "planclone", "planrescue", "planvolumemoves")
+UNAUDITED_ACTIONS = (
+    "exportconfig",
+    "images",
+    "logs",
+    "lookup",
+    "plan",
+    "planclone",
+    "planrescue",
+    "planvolumemoves",
+    "volumes",
+)
 """Actions that change nothing, give no access and test no secret.  All others are logged."""
 MAX_MAKER = 128
 """Most characters of the name of a key's maker.  The key's own name gives way to it."""
@@ -79,16 +89,12 @@ def entry_of(
     """
     if not is_audited_status(response.status):
         return None
-    body = _object(response.body)
     if (audited.path.type or "").lower() in ("token", "tokens"):
-        return _entry_of_login(audited, body, response.status, state, now)
+        return _entry_of_login(audited, _object(response.body), response.status, state, now)
     definition, verb, caller, call = audited.definition, audited.verb, audited.caller, audited.call
-    if (
-        not definition
-        or definition.id in UNAUDITED_TYPES
-        or verb in UNAUDITED_ACTIONS
-        or body.get("type") == STACK_PLAN.id
-    ):
+    if not definition or definition.id in UNAUDITED_TYPES or verb in UNAUDITED_ACTIONS:
+        return None
+    if (body := _object(response.body)).get("type") == STACK_PLAN.id:
         return None
     action = next(
         (each for each in (*definition.actions, *definition.collection_actions) if each.name == verb != "update"), None
