@@ -99,7 +99,7 @@ async def _submit(callers: Callers, exchange: Exchange, call: Call, change: meth
         raise methods.explain_refusal(call, command, refused) from None
     scope = Scope(call.scope, call.urls.scope)
     after = exchange.call = callers.call(call.caller, scope, call.urls, call.role)
-    return change.status, methods.render_changed(after, change, done.id)
+    return change.status, await methods.render_changed(after, change, done.id)
 
 
 def _with_fields(command: AnyCommand, **fields: Any) -> AnyCommand:

@@ -324,19 +324,20 @@ def explain_refusal(call: Call, command: Any, refused: RefusedError) -> RefusedE
     return RefusedError(refused.code, f"the cluster has another {what} of this name: choose another one", refused.field)
 
 
-def render_changed(call: Call, change: Submission, made_id: int) -> Json:
+async def render_changed(call: Call, change: Submission, made_id: int) -> Json:
     """Render the resource after its command was applied; if the row was purged, render the old row.
 
     `made_id` is the id of the row that the command has created, if any.
     """
-    find = change.definition.find
-    assert find is not None
-    row = change.row
+    definition, row = change.definition, change.row
+    assert definition.find is not None
     if row is None:
-        row = find(call, change.identity or format_id(change.definition.id, made_id) or "")
+        text = change.identity or format_id(definition.id, made_id) or ""
     else:
-        row = find(call, str(id_of(definition_of_row(row, change.definition), row))) or row
-    return render(call, change.definition, row, change.reveal)
+        text = str(id_of(definition_of_row(row, definition), row))
+    if definition.prepare is not None:
+        await finish(definition.prepare(call, text))
+    return render(call, definition, definition.find(call, text) or row, change.reveal)
 
 
 def require_permission(call: Call, definition: Definition, letter: str, method: str) -> None:
