@@ -92,7 +92,7 @@ class Cluster:
 
     async def fill(self) -> None:
         await until(lambda: self.consensus.leads_currently)
-        self.consensus._output._install(self.consensus.applied_index, self._state)
+        self.consensus._machine.install(self.consensus.applied_index, self._state)
         is_loaded = self.consensus.state is self._state  # Pytest would take long to print both states.
         assert is_loaded, "the steps would be measured on a small state"
 
