@@ -29,6 +29,8 @@ MAX_BYTES = 48 * 1024
 
 Replicas apply a plan in one step, and MAX_COMMANDS alone would allow 128 containers with 256 ports each.
 """
+MAX_MOUNTS = 768
+"""Mounted volumes of new containers at which a plan is full. They add no bytes to it, but each is bound."""
 MAX_MESSAGE = 1000
 """Maximum characters of a service's message; texts from hosts and engines may be longer."""
 
@@ -107,7 +109,7 @@ class PlanBuilder:
         """Service and slot → number of removed containers."""
         self._unhealthy_on: dict[tuple[int | None, int | None], int | None] | None = None
         self._named: NameIndex | None = None
-        self._bytes = 0
+        self._bytes = self._mounts = 0
         self._next_id = state.next_ids.get("containers", 1)
         self._reserved: list[tuple[Container | None, Container, list[tuple[Volume | None, Volume]]]] = []
         """Each container before and after its placement, with the same pairs for its volumes."""
@@ -136,7 +138,7 @@ class PlanBuilder:
 
     @property
     def is_full(self) -> bool:
-        return len(self.commands) >= MAX_COMMANDS or self._bytes >= MAX_BYTES
+        return len(self.commands) >= MAX_COMMANDS or self._bytes >= MAX_BYTES or self._mounts >= MAX_MOUNTS
 
     def is_lost(self, row: Container) -> bool:
         """Whether the container's host is marked down and its whole machine is unreachable, not only its daemon."""
@@ -171,6 +173,7 @@ class PlanBuilder:
             self.allocations.discard(old)
         self.allocations.add(new)
         self._reserved.append((old, new, bound))
+        self._mounts += len(bound)
 
     def _bind(self, row: Container) -> Iterator[tuple[Volume | None, Volume]]:
         """Bind a planned container's volumes in the index, as the state will, and yield each row before and after."""
@@ -199,6 +202,7 @@ class PlanBuilder:
         del self.commands[commands:]
         self._bytes = sum(len(encode_command(each)) for each in self.commands)
         self._release(reserved)
+        self._mounts = sum(len(bound) for _, _, bound in self._reserved)
         self.scheduler = Scheduler(self.state, self.allocations, self.scheduler.volumes.index)
 
     @property

@@ -26,7 +26,7 @@ from node.commands import (
     UpdateStack,
 )
 from node.model import Container, ContainerStatus, State
-from node.plan.leader.builder import MAX_COMMANDS
+from node.plan.leader.builder import MAX_COMMANDS, MAX_MOUNTS
 from node.plan.leader.rounds import ClusterView
 from tests.fakes.planning import plan
 from tests.fakes.states import carried_out, done, grown, launch, node_id, with_service, with_stack
@@ -278,6 +278,14 @@ def test_plan_is_bounded_and_the_next_one_goes_on() -> None:
     first = plan(state, ClusterView(), NOW, rng)
     assert len(first) == MAX_COMMANDS
     assert len(live(settled(state, rng))) == 300
+
+
+def test_plan_binds_only_so_many_volumes_and_the_next_one_goes_on():
+    rng, mounts = Random(1), tuple(f"v{number}:/{number}" for number in range(96))
+    state = shop(hosts=1, scale=20, launch=launch(data_volumes=mounts, labels={"corral.move": "always"}))
+    added = [each for each in plan(state, ClusterView(), NOW, rng) if isinstance(each, AddContainer)]
+    assert len(added) == MAX_MOUNTS // len(mounts)
+    assert len(live(settled(state, rng))) == 20
 
 
 def commands_of_a_day(rng: Random, state: State) -> AnyCommand:
