@@ -31,7 +31,10 @@ def _plan_restores(session: ApiSession, source: str, names: Mapping[str, str]) -
         why = "a clone can take the data of only one host for each volume"
         raise CliError(clean(str(error)), why, "clone the stack without --with-data") from None
     if not plan.snapshots:
-        raise CliError(f"there is no backup of {source}", None, f"make one with `node volume backup {source}`")
+        saved = {each["volume"] for each in snapshots if not each.get("isTorn")}
+        lacking = clean(", ".join(sorted(names.keys() - saved)))
+        why = f"no finished backup has {lacking}" if lacking else "no single backup has all volumes of a container"
+        raise CliError(f"there is no backup of {source}", why, f"make one with `node volume backup {source}`")
     tasks = [
         {"operation": "restore", "hostId": _live_host(session, host), "volumes": list(ids), "snapshots": ids}
         for host, ids in plan.restores.items()
