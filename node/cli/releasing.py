@@ -48,8 +48,8 @@ def follow_release(session: ApiSession, stack: Json, key: str) -> Json:
         is_over = latest["key"] != key or (latest["state"] not in OPEN_STATES and not is_cleaning_up)
         return PollResult(None, is_over, [] if is_over else lines, milestone=len(seen))
 
-    is_first = stack["release"]["number"] == 1
-    undo = f"`node stack rm {name}` removes the stack" if is_first else f"`node stack rollback {name}` takes it back"
+    has_served = any(each["state"] == "succeeded" and each["key"] != key for each in list_releases(session, stack))
+    undo = f"`node stack rollback {name}` takes it back" if has_served else f"`node stack rm {name}` removes the stack"
     advice = f"see `node stack releases {name}`; {undo}"
     follow(session, poll, f"the release of {name}", advice, default_timeout=WAIT_TIMEOUT)
     release = next((each for each in reversed(list_releases(session, stack)) if each["key"] == key), None)

@@ -443,6 +443,16 @@ def test_up_waits_for_health_also_the_second_time_and_starts_linked_services_mea
         assert "shop_a_1 is not healthy yet" in result.err
 
 
+@pytest.mark.parametrize(("has_served", "advice"), [(False, "stack rm shop"), (True, "stack rollback shop")])
+def test_a_rollback_is_advised_only_if_a_release_has_served(compose: Compose, has_served: bool, advice: str) -> None:
+    if has_served:
+        write("services: {a: {image: a}}")
+        lines(compose("up -d"))
+    for image in ("b", "c"):
+        write(f"services: {{a: {{image: {image}, health_check: {{port: 80}}}}}}")
+        assert advice in compose("up -d --wait-timeout 0.01").err
+
+
 def test_wait_ends_although_unhealthy_containers_are_replaced_again_and_again(compose: Compose, served: Served) -> None:
     looks: list[float] = []
 
