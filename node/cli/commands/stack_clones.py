@@ -25,13 +25,14 @@ def _plan_restores(session: ApiSession, source: str, names: Mapping[str, str]) -
     known, snapshots = list_volumes(session), pool_snapshots(session)
     if not names.keys() <= {each["volume"] for each in snapshots}:
         snapshots += backups_if_any(session)
+    environment = session.environment["uuid"]
     try:
-        plan = plan_clone_data(known, snapshots, names, session.environment["uuid"])
+        plan = plan_clone_data(known, snapshots, names, environment)
     except ValueError as error:
         why = "a clone can take the data of only one host for each volume"
         raise CliError(clean(str(error)), why, "clone the stack without --with-data") from None
     if not plan.snapshots:
-        saved = {each["volume"] for each in snapshots if not each.get("isTorn")}
+        saved = {each["volume"] for each in snapshots if each["environment"] == environment and not each.get("isTorn")}
         lacking = clean(", ".join(sorted(names.keys() - saved)))
         why = f"no finished backup has {lacking}" if lacking else "no single backup has all volumes of a container"
         raise CliError(f"there is no backup of {source}", why, f"make one with `node volume backup {source}`")
@@ -106,7 +107,7 @@ def clone(session: ApiSession, source: str, name: str, with_data: bool, dry_run:
     stack, body = session.find("stack", source), {"name": check_name(name, "stack"), "forRestore": with_data}
     plan = session.act("stack", stack.id, "planclone", body)
     lines = [f"Left out of {each}" for each in plan["leftOut"]] + [f"Warning: {each}" for each in plan["warnings"]]
-    if with_data:
+    if with_data and plan["volumes"]:
         tasks, about_data = _plan_restores(session, stack.names[0], plan["volumes"])
     else:
         tasks, about_data = [], [f"{each} starts empty" for each in plan["volumes"].values()]

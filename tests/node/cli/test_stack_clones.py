@@ -116,7 +116,14 @@ def test_nothing_is_created_without_a_backup_of_this_environment(
     back_up(environment="another")
     result = typed("stack", "clone", "shop", "staging", "--with-data")
     assert (result.code, len(served.replica.state.stacks)) == (1, 1)
+    assert "no finished backup has shop_data, shop_wal" in result.err
     assert "node volume backup shop" in result.err
+
+
+def test_a_stack_without_volumes_needs_no_backup(typed: Typed, served: Served) -> None:
+    assert typed("service", "create", "site/web", "a", "--create-stack").code == 0
+    result = typed("stack", "clone", "site", "staging", "--with-data")
+    assert (result.code, states(served)) == (0, ["active", "active"]), result.err
 
 
 def test_a_redeployment_of_the_source_leaves_the_files_of_the_clone(
