@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from node.commands import EndResealing, ResealTexts
 from node.model import TABLES, Done, RefusedError
 from node.state.handlers import handles
-from node.state.texts.places import map_private, owner_of
+from node.state.texts.places import TEXT_TABLES, map_private, owner_of
 from node.state.txn import Txn
 
 
@@ -21,7 +21,7 @@ def digest_of(environment_id: int, stored: str) -> bytes:
 def reseal_texts(txn: Txn, command: ResealTexts) -> Done:
     """Replace texts by their content, so that a row which has changed meanwhile loses nothing."""
     for each in command.rows:
-        if (row := txn.table(TABLES[each.table]).get(each.id)) is not None:
+        if each.table in TEXT_TABLES and (row := txn.table(TABLES[each.table]).get(each.id)) is not None:
             txn.put(map_private(row, partial(_resealed, command, owner_of(row))))
     return Done("cluster", 0)
 
