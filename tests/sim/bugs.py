@@ -1659,7 +1659,7 @@ BUGS: tuple[Bug, ...] = (
         "node.state.tables.domains",
         "if other.stack_id != row.stack_id:",
         "if False:",
-        ONLY_STATE,
+        ("subsystems",),
     ),
     Bug(
         "scale counted with sidekicks",

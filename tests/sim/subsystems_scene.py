@@ -21,10 +21,12 @@ from node.state.secrets import keys_of
 from node.state.tables.redeploys import next_number
 from node.state.tables.resealing import digest_of
 from node.state.texts.places import private_texts
-from tests.fakes.states import admit, done, with_service
+from tests.fakes.states import admit, done, with_service, with_stack
 from tests.sim.limits_scene import HOSTS, START_MS, LimitsStory
 from tests.sim.state_wishes import DOMAINS, WEB, Wisher
 
+RIVAL = 3
+"""The service of a second stack, which asks for a path of the first one's domain."""
 CONFUSED = 0.2
 """Chance that a fitted command gets one senseless field."""
 PEM = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
@@ -90,7 +92,7 @@ def _volumes(state: State) -> Choices:
     yield c.RecordVolumeSearch, {"results": results, **place}
     yield c.RecordVolumeSearch, {"results": (), "ended": ("found", "/srv/found"), **place}
     for row in list(state.volumes.values())[-2:]:
-        host = state.hosts[row.host_id or 1]
+        host = state.hosts[row.host_id or min(state.hosts)]
         yield c.ReportVolumes, {"node": host.node, "inodes": {row.id: state.last_at % 3}}
         yield c.BindVolume, {"name": row.name, "host_id": 1 + state.last_at % HOSTS}
         yield c.RenameVolume, {"name": row.name, "alias": f"alias{state.last_at % 3}", **place}
@@ -111,6 +113,7 @@ def _domains(state: State) -> Choices:
     place, secret = {"environment_id": DEFAULT_ENVIRONMENT_ID}, _secret(state, DEFAULT_ENVIRONMENT_ID)
     domain = {"name": DOMAINS[0][0].name, **place}
     yield c.UpdateService, {"id": 1}  # Gives the service that domain, or takes it away.
+    yield c.UpdateService, {"id": RIVAL, "domains": DOMAINS[1]}
     yield c.AddDomainIssuer, {"cert": PEM, "thumbprint": "a" * 43, **place, **secret}
     yield c.StoreDomainCertificate, {"chain": PEM, "begins": 0, "ends": state.last_at, **domain, **secret}
     api_domain = "" if state.environments[DEFAULT_ENVIRONMENT_ID].api_domain else "b.a.example"
@@ -243,6 +246,7 @@ class SubsystemsStory(LimitsStory):
 
     def _first_state(self) -> State:
         state = done(with_service(super()._first_state(), "db"), c.UpdateService(id=1, domains=DOMAINS[0]))
+        state = with_service(with_stack(state, "rival"), stack_id=2)
         state = done(state, c.EnableLocalAuth(uuid="p", member_uuid="m", login="root", name="root", secret_hash="x"))
         for number, name in enumerate(("swarm", "kubernetes"), HOSTS + 1):
             state = done(state, replace(c.CreateEnvironment(uuid=name, name=name), orchestration=name))
