@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-VERSION = "0.6.0.dev0"
+VERSION = "0.6.0"
 FEATURE_LEVEL = 6
 """The format of the state and the log, which the API calls the feature level.
 
