@@ -152,7 +152,8 @@ def leave_kubernetes(pair: Pair) -> None:
     vm = pair.vm
     assert "Traceback" not in vm.run("journalctl --unit corral")
     assert vm.run(OF_KUBERNETES)
-    vm.run("corral leave --yes", timeout=PATIENCE)
+    assert "hostPath of pod default/web" in vm.run("corral leave --yes 2>&1", check=False, timeout=PATIENCE)
+    vm.run("corral leave --lose-data --yes", timeout=PATIENCE)
     assert vm.run(OF_KUBERNETES) == ""
     assert vm.run("systemctl --failed --no-legend; cat /home/kept/part/file") == "data\n"
 
